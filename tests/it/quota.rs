@@ -11,6 +11,7 @@ use kvorum::types::MemberId;
 use kvorum_testkit::call::{is_transient, range, retry};
 use kvorum_testkit::cluster::{Cluster, ClusterConfig};
 use kvorum_testkit::context::kvorum_test;
+use kvorum_testkit::process::status_field;
 use kvorum_testkit::programs::program;
 use kvorum_testkit::tools::tool;
 use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
@@ -95,6 +96,11 @@ fn listed(program: &Path, endpoint: &str, format: &str) -> String {
 
 /// The way out that etcd's manual tells: delete, compact, defragment, disarm.
 async fn make_room(client: &Client, prefix: &str, last: i64) {
+    free_space(client, prefix, last).await;
+    disarm(client).await;
+}
+
+async fn free_space(client: &Client, prefix: &str, last: i64) {
     let prefix = crate::prefix_request(prefix);
     let all = pb::DeleteRangeRequest { key: prefix.key, range_end: prefix.range_end, prev_kv: false };
     retry(async || client.delete_range(&all).await).await.expect("a delete needs no room");
@@ -104,9 +110,36 @@ async fn make_room(client: &Client, prefix: &str, last: i64) {
     let is_done = compacted.as_ref().err().is_none_or(|error| error.text() == Some(COMPACTED));
     assert!(is_done, "a compaction needs no room: {compacted:?}");
     retry(async || client.defragment().await).await.expect("defragmented");
+}
+
+async fn disarm(client: &Client) {
     for alarm in retry(async || client.alarms().await).await.expect("alarms are listed").alarms {
         retry(async || client.disarm(&alarm).await).await.expect("disarmed");
     }
+}
+
+#[test]
+fn refused_puts_share_their_checks_and_the_first_put_after_a_disarm_passes() {
+    kvorum_test(Duration::from_secs(120), async |ctx| {
+        let flags = vec![format!("--quota-backend-bytes={QUOTA_BYTES}")];
+        let cluster = Cluster::start_new(ctx, ClusterConfig { flags, ..ClusterConfig::default() }).await;
+        let client = cluster.members[0].client();
+        let last = fill(client).await;
+        free_space(client, "fill/", last).await;
+
+        let put_small = async || retry(async || put(client, "small", Vec::new()).await).await;
+        for _ in 0..3 {
+            for result in futures::future::join_all((0..1000).map(|_| put_small())).await {
+                assert_eq!(result.unwrap_err().text(), Some(FULL));
+            }
+            // An idle thread of the blocking pool lives for some seconds.
+            let threads = status_field(cluster.members[0].process().pid().into(), "Threads").unwrap();
+            assert!(threads <= 64, "{threads} threads");
+        }
+
+        disarm(cluster.members[1].client()).await;
+        put_small().await.expect("the alarm is over");
+    });
 }
 
 #[test]

@@ -230,6 +230,7 @@ impl Files {
             lineage: Default::default(),
             resources: config.disk_bytes.map(|_| Resources {
                 memory_bytes: machine(id, |machine| machine.memory_bytes),
+                buffer_memory_bytes: machine(id, |machine| machine.memory_bytes),
                 ..Resources::default()
             }),
             on_applied: Box::new(|_, _| {}),

@@ -203,7 +203,7 @@ impl Handle {
     /// # Errors
     /// [`Error::LearnerTooSmall`], or [`Error::Refused`] if the learner does not respond.
     pub async fn admit_voter(&self, learner: MemberId) -> Result<(), Error> {
-        self.parts.admission.capacity.admit_voter(learner).await
+        self.parts.admission.limiter.admit_voter(learner).await
     }
 
     /// Moves the leadership to a voter.
@@ -334,27 +334,27 @@ impl Handle {
 
     /// Returns the use of this member's quota, disk and memory.
     pub fn limits(&self) -> Vec<Usage> {
-        self.parts.admission.capacity.limits(tokio::time::Instant::now())
+        self.parts.admission.limiter.limits()
     }
 
     /// Returns what is left of the quota, the disk and the index memory, each on the voter that has the least.
     pub fn free_space(&self) -> kvorum_state::tenant::Free {
-        self.parts.admission.capacity.free_space()
+        self.parts.admission.limiter.free_space()
     }
 
     /// Returns whether [`Self::free_space`] covers every voter that responds.
     pub fn knows_free_space(&self) -> bool {
-        self.parts.admission.capacity.knows_free_space()
+        self.parts.admission.limiter.knows_free_space()
     }
 
     /// Asks the other voters for their limits. If there is a leader, it waits for about one election timeout at most.
     pub async fn learn_free_space(&self) {
-        self.parts.admission.capacity.learn_free_space().await;
+        self.parts.admission.limiter.learn_free_space().await;
     }
 
     /// Returns the free space of a peer, unless it is silent or runs Kvorum 0.5.
     pub async fn peer_free_space(&self, peer: MemberId) -> Option<PeerFree> {
-        self.parts.admission.capacity.peer_free_space(peer).await
+        self.parts.admission.limiter.peer_free_space(peer).await
     }
 
     /// Raises this member's NOSPACE alarm, because a write does not fit its quota.
@@ -363,23 +363,19 @@ impl Handle {
     /// Fails if the alarm cannot be committed.
     pub async fn raise_quota_alarm(&self, quota_bytes: u64, size_bytes: u64) -> Result<(), Error> {
         self.parts.admission.require_progress()?;
-        self.parts.admission.capacity.raise_quota_alarm(quota_bytes, size_bytes).await
+        self.parts.admission.limiter.raise_quota_alarm(quota_bytes, size_bytes).await
     }
 
     /// Records that a reader needs the history from `revision` on.
     pub fn hold_history(&self, reader: u64, revision: Revision) {
-        self.parts.admission.capacity.capacity.holds.lock().renew(
-            reader,
-            revision,
-            tokio::time::Instant::now(),
-        );
+        self.parts.admission.limiter.hold_history(reader, revision);
     }
 
     /// Asks all voters which history their readers need. Learners serve none.
     pub async fn needed_history(&self) -> Needed {
-        let others = self.parts.admission.capacity.other_voters();
+        let others = self.parts.admission.limiter.other_voters();
         let reports = self.parts.peers.ask_fitness(others.clone()).await;
-        let own = self.parts.admission.capacity.needed_history();
+        let own = self.parts.admission.limiter.needed_history();
         others
             .iter()
             .map(|id| reports.get(id).map_or(Needed::UNKNOWN, |report| report.needed))

@@ -90,7 +90,7 @@ impl ImportBuilder {
         let _ = timeout(parts.timing.election, progress.wait_for(|(bytes, _)| *bytes >= offset)).await;
         // An alarm that the old copy has caused must not keep a smaller one from replacing it.
         if parts.state.import().is_some_and(|import| import.phase == Phase::Loading) {
-            parts.admission.capacity.admit_put().await?;
+            parts.admission.limiter.admit_put().await?;
         }
         parts.tasks.host.spawn_blocking(move || job.push(&request)).await.map_err(|_| Error::Stopped)?
     }
@@ -173,17 +173,17 @@ impl Job {
     }
 
     fn store(&self, builder: &FileBuilder) -> Result<(), Error> {
-        let (check, store) = (&self.parts.admission.capacity, builder.store());
+        let (limiter, store) = (&self.parts.admission.limiter, builder.store());
         let bytes = store.size_in_use_in_bytes();
-        if let Some(quota) = check.capacity.resources.quota_bytes.filter(|quota| bytes > *quota) {
+        if let Some(quota) = limiter.capacity.resources.quota_bytes.filter(|quota| bytes > *quota) {
             return Err(no_space(format!(
                 "its first {bytes} bytes exceed the quota of {quota}; raise --quota-backend-bytes or compact the source"
             )));
         }
-        check
+        limiter
             .index_memory()
             .admit_replacement(store.index_bytes() + STAGED_COPIES * builder.partial_bytes())?;
-        builder.spill(check.engine.segments()).map_err(|error| self.failed_here(&error))
+        builder.spill(limiter.engine.segments()).map_err(|error| self.failed_here(&error))
     }
 
     fn failed_here(&self, error: &io::Error) -> Error {

@@ -55,7 +55,7 @@ impl ImportQueue {
     /// Returns whether a staged step of this size fits the memory limit. One that does not would kill every member,
     /// and again at each replay of the WAL.
     pub fn can_stage(&self, bytes: u64) -> bool {
-        let index = self.handle.parts.admission.capacity.index_memory();
+        let index = self.handle.parts.admission.limiter.index_memory();
         let deletes = (bytes / DELETE_ENCODED_BYTES).min(self.handle.parts.state.store().key_count());
         let needed = bytes.saturating_mul(STAGED_COPIES).saturating_add(deletes * DELETE_MEMORY_BYTES);
         needed <= index.available.saturating_sub(index.bytes)

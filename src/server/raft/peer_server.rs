@@ -31,7 +31,7 @@ use crate::replication::follower::Follower;
 use crate::replication::snapshot::SnapshotReceiver;
 use crate::requests::forwarded::ForwardReceiver;
 use crate::requests::read_index::ReadIndex;
-use crate::resources::capacity::CapacityCheck;
+use crate::resources::limiter::Limiter;
 use crate::transport::accept::{Accepted, Acceptor};
 use crate::transport::fitness_message::{Ceilings, PeerFitness};
 use crate::transport::frame::{FrameReader, FrameWriter};
@@ -56,7 +56,7 @@ pub(crate) struct PeerServer {
 
 /// The handlers of control requests.
 pub(crate) struct ControlService {
-    pub capacity: Arc<CapacityCheck>,
+    pub limiter: Arc<Limiter>,
     pub raft: Raft,
     pub wall_clock: WallClock,
     pub follower: Arc<Follower>,
@@ -110,7 +110,7 @@ impl PeerServer {
             Link::Append => serve_until(removed, self.follower.serve_appends(reader, writer)).await,
             Link::Control => self.control.serve(hello.from, reader, writer, removed).await,
             Link::Snapshot => {
-                if self.control.capacity.refuses_snapshot(hello.from).await {
+                if self.control.limiter.refuses_snapshot(hello.from).await {
                     sleep(self.acceptor.timing.election).await;
                     return Ok(());
                 }
@@ -211,14 +211,14 @@ impl ControlService {
                     lacks_space: own.lacks_space || own.is_too_small,
                     progress: self.stall.progress(),
                     // A stuck member raises no alarm, but its quota and memory limit apply again once it recovers.
-                    ceilings: match self.capacity.ceilings() {
+                    ceilings: match self.limiter.ceilings() {
                         ceilings if own.is_stuck => {
                             Some(Ceilings { disk: None, ..ceilings.unwrap_or_default() })
                         }
                         ceilings => ceilings,
                     },
-                    needed: self.capacity.needed_history(),
-                    space: self.capacity.space(),
+                    needed: self.limiter.needed_history(),
+                    space: self.limiter.space(),
                 })
             }
             Request::Ping => Reply::Pong(self.wall_clock.micros()),

@@ -69,6 +69,7 @@ pub(super) async fn open(
         lineage: bootstrapper.lineage(),
         resources: Some(raft::Resources {
             memory_bytes: config.memory_bytes,
+            buffer_memory_bytes: config.memory_bytes,
             quota_bytes: config.quota_bytes(),
             ballasts: ballasts(config),
         }),

@@ -15,7 +15,6 @@ use std::io;
 use std::mem;
 use std::ops::ControlFlow;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::{Stream, StreamExt};
@@ -554,7 +553,7 @@ impl StateMachine {
         let ApplyContext { capacity, state, engine, flusher, me, .. } = &*context;
         while state.feature_level() >= AlarmCause::FEATURE_LEVEL
             && capacity.index_memory(state, engine, flusher).is_exhausted()
-            && !capacity.is_among_largest.load(Ordering::Relaxed)
+            && !capacity.is_among_largest()
             && self.membership.voter_ids().any(|voter| voter != *me)
         {
             self.end_batch();

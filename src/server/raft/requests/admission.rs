@@ -15,8 +15,8 @@ use crate::log::{Raft, RaftExt};
 use crate::membership::feature_level::LevelNegotiation;
 use crate::node::verdict::VerdictCell;
 use crate::pending::applied::AppliedIndex;
-use crate::resources::capacity::CapacityCheck;
 use crate::resources::flow_control::FlowControl;
+use crate::resources::limiter::Limiter;
 use crate::resources::wal_pressure::WalPressure;
 use crate::types::Proposal;
 
@@ -29,7 +29,7 @@ pub(crate) struct Admission {
     pub applied: Arc<AppliedIndex>,
     pub negotiation: Arc<LevelNegotiation>,
     pub flow_control: FlowControl,
-    pub capacity: Arc<CapacityCheck>,
+    pub limiter: Arc<Limiter>,
     pub wal_pressure: Arc<WalPressure>,
     pub verdict: VerdictCell,
 }
@@ -75,7 +75,7 @@ impl Admission {
         }
         let permit = self.flow_control.admit(command).await?;
         if command.may_put() {
-            self.capacity.admit_put().await?;
+            self.limiter.admit_put().await?;
         }
         self.wal_pressure.admit(command)?;
         if self.raft.committed_index() > self.applied.index() + BACKLOG_MAX {
@@ -102,7 +102,7 @@ impl Admission {
             .and_then(|()| self.wal_pressure.admit(&command))
             .and_then(|()| self.flow_control.check_wal_backlog(proposal.len()))
             .map_err(io::Error::other)?;
-        self.capacity.proposals.unpacked.keep(&Proposal(proposal.clone()), unpacked);
+        self.limiter.proposals.unpacked.keep(&Proposal(proposal.clone()), unpacked);
         Ok(())
     }
 }

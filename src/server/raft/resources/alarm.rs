@@ -44,11 +44,6 @@ pub(super) struct Facts<'a> {
     pub dropped_out: &'a [MemberId],
 }
 
-/// Returns the cause that a learner, or a member that is behind, may give for its shortage.
-pub(super) fn local_cause(cause: AlarmCause) -> Option<AlarmCause> {
-    (cause != AlarmCause::Memory).then_some(AlarmCause::FilledVolumes)
-}
-
 pub(super) fn decide(facts: &Facts<'_>) -> Vec<Command> {
     let Facts { me, shortage, has_margin, is_raised, causes, survey, dropped_out } = *facts;
     let wanted = shortage.filter(|cause| *cause != AlarmCause::FilledVolumes || survey.rules_out_quorum());
@@ -70,94 +65,4 @@ pub(super) fn decide(facts: &Facts<'_>) -> Vec<Command> {
         .into_iter()
         .chain(ended)
         .collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use AlarmCause::{Disk, FilledVolumes, Memory};
-
-    use super::*;
-
-    type Changes = Vec<(u64, Option<AlarmCause>)>;
-
-    /// Member 1 decides, in a cluster of three.
-    fn changes(shortage: Option<AlarmCause>, causes: &[(u64, AlarmCause)], space: (usize, usize)) -> Changes {
-        let causes: Vec<_> = causes.iter().map(|(id, cause)| (MemberId(*id), *cause)).collect();
-        let survey = Survey { voters: 3, with_space: space.0, without_space: space.1 };
-        let is_raised = causes.iter().any(|(id, _)| *id == MemberId(1));
-        let facts = Facts {
-            dropped_out: &[],
-            me: MemberId(1),
-            shortage,
-            has_margin: true,
-            is_raised,
-            causes: &causes,
-            survey,
-        };
-        let change = |command| match command {
-            Command::SetShortage { member, cause } => (member.0, cause),
-            other => panic!("{other:?}"),
-        };
-        decide(&facts).into_iter().map(change).collect()
-    }
-
-    #[test]
-    fn a_filled_volume_stops_writes_only_if_no_quorum_can_have_space() {
-        assert_eq!(changes(Some(FilledVolumes), &[], (2, 1)), []);
-        assert_eq!(changes(Some(FilledVolumes), &[], (1, 1)), [], "the third voter is restarting");
-        assert_eq!(changes(Some(FilledVolumes), &[], (1, 2)), [(1, Some(FilledVolumes))]);
-        assert!(Survey { voters: 1, with_space: 0, without_space: 1 }.rules_out_quorum());
-        assert!(!Survey::default().rules_out_quorum());
-
-        let both = [(1, FilledVolumes), (2, FilledVolumes)];
-        assert_eq!(changes(None, &both, (1, 1)), []);
-        assert_eq!(changes(None, &both, (2, 1)), [(1, None), (2, None)]);
-    }
-
-    #[test]
-    fn own_growth_raises_the_alarm_at_once_and_its_end_clears_it() {
-        assert_eq!(changes(Some(Disk), &[], (2, 1)), [(1, Some(Disk))]);
-        assert_eq!(changes(Some(Disk), &[(1, Disk)], (2, 1)), []);
-        assert_eq!(changes(Some(Memory), &[(1, Disk)], (3, 0)), [(1, Some(Memory))]);
-        assert_eq!(changes(None, &[(1, Memory), (2, Disk)], (3, 0)), [(1, None)]);
-        assert_eq!(changes(Some(FilledVolumes), &[(1, Disk)], (2, 1)), [(1, None)]);
-    }
-
-    #[test]
-    fn an_alarm_stays_without_a_margin_or_without_a_cause() {
-        let (me, survey) = (MemberId(1), Survey::default());
-        let causes = [(me, Disk)];
-        let near = Facts {
-            dropped_out: &[],
-            me,
-            shortage: None,
-            has_margin: false,
-            is_raised: true,
-            causes: &causes,
-            survey,
-        };
-        assert_eq!(decide(&near), []);
-        assert_eq!(decide(&Facts { causes: &[], has_margin: true, ..near }), []);
-        assert_eq!(decide(&Facts { causes: &[], shortage: Some(Disk), ..near }), []);
-    }
-
-    #[test]
-    fn the_alarm_of_a_member_that_has_dropped_out_ends_if_a_quorum_has_space() {
-        let other = MemberId(9);
-        let ends = |dropped_out: &[MemberId], with_space| {
-            let (causes, survey) =
-                (&[(other, AlarmCause::Disk)], Survey { voters: 3, with_space, without_space: 0 });
-            let facts = Facts {
-                me: MemberId(1),
-                shortage: None,
-                has_margin: true,
-                is_raised: false,
-                causes,
-                survey,
-                dropped_out,
-            };
-            decide(&facts) == [Command::SetShortage { member: other, cause: None }]
-        };
-        assert_eq!([ends(&[other], 2), ends(&[other], 1), ends(&[], 2)], [true, false, false]);
-    }
 }

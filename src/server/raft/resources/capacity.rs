@@ -1,72 +1,76 @@
-//! A member's resources, and what `measure` and `enforce` share about them.
+//! A member's configured limits, and the snapshot that [`super::monitor`] publishes about them.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
-use kvorum_core::types::MemberId;
-use kvorum_state::apply::State;
+use kvorum_core::space::Forecast;
+use kvorum_core::space::memory::MemoryPlan;
 use kvorum_state::engine::Reclaim;
 use kvorum_storage::Ballast;
-use kvorum_storage::wal::Wal;
-use kvorum_telemetry::metrics::Metrics;
 use parking_lot::Mutex;
-use tokio::sync::Notify;
-use tokio::time::Instant;
 
-use super::engine::AsyncEngine;
-use super::flush::Flusher;
-use super::growth::Growth;
-use super::measure::Neighbours;
+use super::checks::Checks;
 use super::shared_limits::OwnLimits;
-use super::wal_pressure::WalPressure;
-use crate::host::Host;
-use crate::node::fitness::FitnessCell;
-use crate::node::holds::Holds;
-use crate::node::status::StatusCell;
-use crate::pending::proposals::Proposals;
-use crate::pending::reads::Reads;
-use crate::timing::Timing;
-use crate::transport::peers::Peers;
 
-/// Refused puts repeat the check. Its costly parts are reused for this long.
+/// Refused puts can run checks back to back. The peers' reports and the sizes of files are reused for this long.
 pub(super) const REUSE_TIME: Duration = Duration::from_millis(500);
 
 /// The resources of a member.
 #[derive(Clone, Debug, Default)]
 pub struct Resources {
-    /// The memory limit of the process.
+    /// The memory limit of the process. It bounds the key index.
     pub memory_bytes: Option<u64>,
+    /// The memory from which buffers and caches are sized. It is at most `memory_bytes`.
+    pub buffer_memory_bytes: Option<u64>,
     /// The space quota. Space is reclaimed sooner when the database size approaches it.
     pub quota_bytes: Option<u64>,
     /// One for each volume.
     pub ballasts: Vec<Ballast>,
 }
 
-/// The limits, and the results of the last check.
+impl Resources {
+    pub(crate) fn buffer_plan(&self) -> MemoryPlan {
+        MemoryPlan::new(self.buffer_memory_bytes)
+    }
+}
+
+/// The part of a measurement that other tasks read.
+#[derive(Clone, Copy, Default)]
+pub(super) struct MeasuredLimits {
+    /// `None` until the first measurement.
+    pub own: Option<OwnLimits>,
+    /// The size that the segments may reach.
+    pub disk_bytes: Option<u64>,
+    /// Indexed by [`kvorum_core::space::Limit`].
+    pub forecasts: [Forecast; 3],
+    pub is_space_low: bool,
+    pub is_memory_wasted: bool,
+}
+
+/// The result of the latest check.
+#[derive(Clone, Copy, Default)]
+pub(super) struct CapacitySnapshot {
+    pub limits: MeasuredLimits,
+    /// Each put waits for a check, because this member has or may have a shortage.
+    pub holds_puts: bool,
+    /// This voter has started full, and may be about to step aside again.
+    pub is_undecided: bool,
+    /// This member is short of memory, and every other voter has reported that it has no room either.
+    pub is_among_largest: bool,
+}
+
+/// Connects the monitor with the other tasks. They request checks and read the snapshot, and only the monitor writes it.
 #[derive(Default)]
 pub(crate) struct Capacity {
     pub resources: Resources,
-    /// False if the member runs without checks of its resources.
+    /// False if the member runs without a monitor.
     pub is_checked: bool,
-    pub(super) due: Notify,
+    pub(super) checks: Checks,
     /// The next check is due after this many bytes of entries.
-    pub(super) bytes_until_check: AtomicI64,
-    pub(super) is_exhausted: AtomicBool,
-    /// This member is short of memory, and every other voter has reported that it has no room either.
-    pub is_among_largest: AtomicBool,
-    /// When a snapshot was last refused because its index would not fit.
-    pub(super) refused_snapshot: Mutex<Option<Instant>>,
-    pub(super) is_space_low: AtomicBool,
-    pub(super) is_memory_wasted: AtomicBool,
-    /// The size that the segments may reach, as of the last check.
-    pub(super) disk_limit: Mutex<Option<u64>>,
-    /// `None` until the first measurement.
-    pub(super) own_limits: Mutex<Option<OwnLimits>>,
-    pub(super) peers_due: Notify,
-    pub(super) peers_polled: Notify,
-    pub(super) growth: Mutex<Growth>,
-    pub holds: Mutex<Holds>,
+    bytes_until_check: AtomicI64,
+    snapshot: Mutex<CapacitySnapshot>,
+    /// A copy of [`CapacitySnapshot::holds_puts`], so that an ordinary put takes no lock.
+    holds_puts: AtomicBool,
 }
 
 impl Capacity {
@@ -74,48 +78,55 @@ impl Capacity {
         Self { is_checked: resources.is_some(), resources: resources.unwrap_or_default(), ..Self::default() }
     }
 
+    pub(super) fn publish(&self, snapshot: CapacitySnapshot) {
+        *self.snapshot.lock() = snapshot;
+        self.holds_puts.store(snapshot.holds_puts, Ordering::Relaxed);
+    }
+
+    pub(super) fn snapshot(&self) -> CapacitySnapshot {
+        *self.snapshot.lock()
+    }
+
+    pub(super) fn holds_puts(&self) -> bool {
+        self.holds_puts.load(Ordering::Relaxed)
+    }
+
+    /// See [`CapacitySnapshot::is_among_largest`].
+    pub(crate) fn is_among_largest(&self) -> bool {
+        self.snapshot().is_among_largest
+    }
+
+    /// Returns how much garbage is worth reclaiming now.
+    pub(crate) fn reclaim_scope(&self) -> Reclaim {
+        let limits = self.snapshot().limits;
+        match (limits.is_memory_wasted, limits.is_space_low) {
+            (true, _) => Reclaim::Memory,
+            (false, true) => Reclaim::Eager,
+            (false, false) => Reclaim::Sparse,
+        }
+    }
+
     pub(crate) fn count_applied(&self, bytes: u64) {
         let bytes = bytes.cast_signed();
         if (1..=bytes).contains(&self.bytes_until_check.fetch_sub(bytes, Ordering::Relaxed)) {
-            self.due.notify_one();
+            self.checks.request();
         }
+    }
+
+    /// Returns whether the entries since the last measurement call for another.
+    pub(super) fn has_applied_enough(&self) -> bool {
+        self.bytes_until_check.load(Ordering::Relaxed) <= 0
+    }
+
+    /// Makes the next check due after this many bytes of entries.
+    pub(super) fn check_after(&self, bytes: u64) {
+        self.bytes_until_check.store(gauge(bytes.clamp(64 << 10, 32 << 20)), Ordering::Relaxed);
     }
 
     /// Makes the next check due after at most this many bytes of entries.
     pub(super) fn check_within(&self, bytes: u64) {
         self.bytes_until_check.fetch_min(gauge(bytes.max(64 << 10)), Ordering::Relaxed);
     }
-
-    /// Returns how much garbage is worth reclaiming now.
-    pub(crate) fn reclaim_scope(&self) -> Reclaim {
-        match (self.is_memory_wasted.load(Ordering::Relaxed), self.is_space_low.load(Ordering::Relaxed)) {
-            (true, _) => Reclaim::Memory,
-            (false, true) => Reclaim::Eager,
-            (false, false) => Reclaim::Sparse,
-        }
-    }
-}
-
-/// Measures the resources, and raises the alarm.
-pub(crate) struct CapacityCheck {
-    pub me: MemberId,
-    pub capacity: Arc<Capacity>,
-    pub state: State,
-    pub engine: AsyncEngine,
-    pub wal: Wal,
-    pub flusher: Arc<Flusher>,
-    pub wal_pressure: Arc<WalPressure>,
-    pub reads: Arc<Reads>,
-    pub proposals: Arc<Proposals>,
-    pub peers: Arc<Peers>,
-    pub fitness: FitnessCell,
-    pub metrics: Metrics,
-    pub host: Host,
-    pub neighbours: Mutex<Neighbours>,
-    /// The last entry in the WAL at the start, until the member has applied it and has a margin of memory or an alarm.
-    pub log_end_at_start: Mutex<Option<u64>>,
-    pub timing: Timing,
-    pub status: StatusCell,
 }
 
 pub(super) fn gauge(bytes: u64) -> i64 {

@@ -16,8 +16,8 @@ use kvorum_storage::wal::Wal;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
-use super::capacity::CapacityCheck;
 use super::headroom::IndexMemory;
+use super::limiter::Limiter;
 use crate::error::Error;
 use crate::host::Host;
 use crate::pending::reads::Reads;
@@ -33,8 +33,8 @@ pub(crate) struct Window {
 }
 
 impl Window {
-    pub(crate) fn new(memory_bytes: Option<u64>, wal_budget: u64) -> Self {
-        let bytes = MemoryPlan::new(memory_bytes).bytes(Part::Proposals).min(wal_budget as usize / 64);
+    pub(crate) fn new(memory: MemoryPlan, wal_budget: u64) -> Self {
+        let bytes = memory.bytes(Part::Proposals).min(wal_budget as usize / 64);
         Self { permits: Arc::new(Semaphore::new(bytes)), bytes }
     }
 }
@@ -110,7 +110,7 @@ struct Estimate {
 pub(crate) struct FlowControl {
     pub timing: Timing,
     pub window: Window,
-    pub capacity: Arc<CapacityCheck>,
+    pub limiter: Arc<Limiter>,
     pub state: State,
     pub wal: Wal,
     pub reads: Arc<Reads>,
@@ -122,9 +122,9 @@ impl FlowControl {
     pub(crate) async fn admit(&self, command: &Command) -> Result<Option<OwnedSemaphorePermit>, Error> {
         let writes = Writes::of(command);
         if writes.grows_auth {
-            self.capacity.index_memory().require_headroom()?;
+            self.limiter.index_memory().require_headroom()?;
         }
-        if writes.depends_on_store() && self.capacity.memory_limit().is_some() {
+        if writes.depends_on_store() && self.limiter.memory_limit().is_some() {
             return Box::pin(self.admit_by_estimate(writes)).await;
         }
         let permit =
@@ -147,7 +147,7 @@ impl FlowControl {
         }
         self.check_deletes(estimate.deletes)?;
         if estimate.copied_bytes > self.window.bytes as u64 {
-            let allowed = self.capacity.space_for_values().await? / self.member_count();
+            let allowed = self.limiter.space_for_values().await? / self.member_count();
             if estimate.copied_bytes > allowed {
                 return Err(Error::CopyTooLarge { bytes: estimate.copied_bytes, allowed });
             }
@@ -183,7 +183,7 @@ impl FlowControl {
 
     /// Refuses a large proposal if the WAL's write queue is too long. Followers can commit without a slow leader's disk.
     pub(crate) fn check_wal_backlog(&self, proposal_bytes: usize) -> Result<(), Error> {
-        let limit = MemoryPlan::new(self.capacity.memory_limit()).bytes(Part::WalBacklog);
+        let limit = self.limiter.capacity.resources.buffer_plan().bytes(Part::WalBacklog);
         match proposal_bytes > SMALL_BYTES && self.wal.cached_bytes() > limit as u64 {
             true => Err(Error::TooManyRequests),
             false => Ok(()),
@@ -198,7 +198,7 @@ impl FlowControl {
         if deletes.keys == 0 {
             return Ok(());
         }
-        let space = DeleteSpace::measure(self.state.store(), self.capacity.index_memory());
+        let space = DeleteSpace::measure(self.state.store(), self.limiter.index_memory());
         space.check(deletes, self.window.bytes as u64, self.member_count())
     }
 }

@@ -1,7 +1,7 @@
 //! How far a measured volume or key index is from its limit. Does no I/O.
 
 use kvorum_core::space::memory::{Part, index_limit};
-use kvorum_state::apply::{AlarmCause, Rejection};
+use kvorum_state::apply::Rejection;
 use kvorum_storage::fs::Space;
 use kvorum_storage::segments::Segments;
 
@@ -99,21 +99,27 @@ impl IndexMemory {
     }
 }
 
-/// The result of one check.
+/// The part of a measurement on which the alarms depend.
 pub(super) struct Measured {
-    pub shortage: Option<Shortage>,
+    pub index: IndexMemory,
+    /// The size that counts towards the quota.
+    pub size_in_use: u64,
+    /// The fullest volume, if it is short of space.
+    pub full_volume: Option<Volume>,
     /// Other programs have caused the shortage of disk space.
     pub is_filled: bool,
-    pub has_margin: bool,
+    pub has_disk_margin: bool,
 }
 
 impl Measured {
-    pub(super) fn cause(&self) -> Option<AlarmCause> {
-        self.shortage.as_ref().map(|shortage| match shortage {
-            Shortage::Disk(_) if self.is_filled => AlarmCause::FilledVolumes,
-            Shortage::Disk(_) => AlarmCause::Disk,
-            Shortage::Memory(_) => AlarmCause::Memory,
-        })
+    pub(super) fn shortage(&self) -> Option<Shortage> {
+        let memory = (self.index.slack() == 0).then_some(Shortage::Memory(self.index));
+        self.full_volume.map(Shortage::Disk).or(memory)
+    }
+
+    /// Returns whether every shortage is over.
+    pub(super) fn has_margin(&self) -> bool {
+        self.has_disk_margin && self.index.has_margin()
     }
 }
 

@@ -2,19 +2,20 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use kvorum_core::space::{Forecast, Limit, Usage, scale};
+use kvorum_core::space::{Limit, Usage, scale, threshold};
 use kvorum_state::apply::AlarmCause;
 use kvorum_state::apply::State;
 use kvorum_storage::Ballast;
 use tokio::time::Instant;
 
-use super::capacity::{Capacity, CapacityCheck, REUSE_TIME, gauge};
+use super::capacity::{Capacity, MeasuredLimits, REUSE_TIME, gauge};
 use super::engine::AsyncEngine;
 use super::flush::Flusher;
-use super::headroom::{IndexMemory, Measured, Shortage, Volume};
+use super::growth::Growth;
+use super::headroom::{IndexMemory, Measured, Volume};
+use super::limiter::Limiter;
 use super::neighbours::{History, Sample};
 use super::shared_limits::OwnLimits;
 use crate::error::Error;
@@ -23,9 +24,16 @@ use crate::transport::fitness_message::Ceilings;
 /// How often the member's own files are measured while there is space.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(60);
 
+/// What the monitor keeps of earlier measurements.
+#[derive(Default)]
+pub(super) struct Trends {
+    neighbours: Neighbours,
+    growth: Growth,
+}
+
 /// What other programs take of the data volume and the WAL's volume.
 #[derive(Default)]
-pub(crate) struct Neighbours {
+struct Neighbours {
     histories: Option<[History; 2]>,
     sampled_at: Option<Instant>,
     was_short: bool,
@@ -49,7 +57,7 @@ impl Capacity {
     }
 }
 
-impl CapacityCheck {
+impl Limiter {
     pub(super) fn memory_limit(&self) -> Option<u64> {
         self.capacity.resources.memory_bytes
     }
@@ -59,26 +67,34 @@ impl CapacityCheck {
     }
 
     /// Compacted records count as free, because they are reclaimed when space is low.
-    fn measure_ceilings(&self, volume: Option<Volume>, index: IndexMemory, is_disk_full: bool) -> OwnLimits {
+    fn measure_ceilings(
+        &self,
+        volume: Option<Volume>,
+        measured: &Measured,
+        neighbours: &Neighbours,
+    ) -> OwnLimits {
         let (store, stored) = (self.state.store(), self.disk_bytes());
         let (size, in_use) = (store.size_in_bytes(), store.size_in_use_in_bytes());
         let compacted = scale(stored, size.saturating_sub(in_use), size);
         let ceilings = Ceilings {
             disk: volume.map(|volume| volume.slack().saturating_add(compacted).saturating_add(in_use)),
             quota: self.capacity.resources.quota_bytes,
-            memory: self.memory_limit().map(|_| index.alarm_bytes),
+            memory: self.memory_limit().map(|_| measured.index.alarm_bytes),
         };
-        let blames_neighbours = self.neighbours.lock().are_blamed;
         OwnLimits {
             ceilings,
             saved_bytes: in_use.saturating_sub(stored - compacted),
-            is_disk_full,
-            blames_neighbours,
+            is_disk_full: measured.full_volume.is_some(),
+            blames_neighbours: neighbours.are_blamed,
         }
     }
 
-    /// Returns the use of each limit, and records it for the forecast.
-    pub(crate) fn limits(&self, now: Instant) -> Vec<Usage> {
+    /// Returns the current use of each limit.
+    pub(crate) fn limits(&self) -> Vec<Usage> {
+        self.usages(&self.capacity.snapshot().limits)
+    }
+
+    fn usages(&self, measured: &MeasuredLimits) -> Vec<Usage> {
         let (store, index, resources) = (self.state.store(), self.index_memory(), &self.capacity.resources);
         let (in_use, history) = (store.size_in_use_in_bytes(), store.history_size_in_bytes());
         // Segments are compressed, and contain garbage.
@@ -86,7 +102,7 @@ impl CapacityCheck {
         let in_memory = index.bytes.saturating_sub(index.dead_bytes);
         let limits = [
             (Limit::Quota, resources.quota_bytes, in_use, history),
-            (Limit::Disk, *self.capacity.disk_limit.lock(), on_disk(in_use), on_disk(history)),
+            (Limit::Disk, measured.disk_bytes, on_disk(in_use), on_disk(history)),
             (
                 Limit::Memory,
                 resources.memory_bytes.map(|_| index.alarm_bytes),
@@ -101,10 +117,10 @@ impl CapacityCheck {
                 limit_bytes: limit_bytes?,
                 used_bytes,
                 history_bytes,
-                forecast: Forecast::Unknown,
+                forecast: measured.forecasts[limit as usize],
             })
         });
-        usages.map(|usage| self.capacity.growth.lock().record(usage, now)).collect()
+        usages.collect()
     }
 
     /// Includes the values that are about to be flushed.
@@ -122,39 +138,96 @@ impl CapacityCheck {
         Ok(volume.map_err(|_| Error::Stopped)?.map_or(0, |volume| volume.slack()))
     }
 
-    /// `volume` is the fullest one, unless it could not be measured.
-    pub(super) fn measure(&self, volume: Option<Volume>, now: Instant) -> Measured {
-        let (index, metrics) = (self.index_memory(), &self.metrics.capacity);
-        let sized = volume.filter(|volume| volume.free != u64::MAX);
-        *self.capacity.disk_limit.lock() = sized.map(|volume| self.disk_bytes() + volume.slack());
-        self.limits(now);
-        metrics.index_bytes.set(gauge(index.bytes));
-        metrics.disk_segment_bytes.set(gauge(self.engine.segments().bytes()));
-        self.capacity.is_memory_wasted.store(index.is_wasted(), Ordering::Relaxed);
-        if let Some(limit) = self.capacity.resources.memory_bytes {
-            metrics.memory_limit_bytes.set(gauge(limit));
-            metrics.index_limit_bytes.set(gauge(index.alarm_bytes));
-        }
+    /// Frees expendable files if space is low, and then measures everything. It blocks on the disk.
+    pub(super) fn measure(&self, trends: &mut Trends, now: Instant) -> (Measured, MeasuredLimits) {
+        let (volume, was_low) = match self.manage_space() {
+            Ok((volume, was_low)) => (Some(volume), was_low),
+            Err(error) => {
+                tracing::warn!(%error, "cannot check the free disk space");
+                (None, false)
+            }
+        };
+        let store = self.state.store();
+        let index = self.index_memory();
+        self.update_metrics(index);
         // An entry is written twice, and a transaction of tiny puts adds many times its size to the index.
         let safe_bytes = volume.map_or(u64::MAX, |volume| volume.slack() / 4).min(index.slack() / 32);
-        self.capacity.bytes_until_check.store(gauge(safe_bytes.clamp(64 << 10, 32 << 20)), Ordering::Relaxed);
+        self.capacity.check_after(safe_bytes);
+
         let is_write_failing = self.flusher.is_disk_full() || self.wal.is_waiting_for_space();
         let is_short = volume.is_some_and(|volume| volume.slack() == 0 || is_write_failing);
         let has_disk_margin = !is_short && volume.is_some_and(|volume| volume.slack() >= volume.margin());
-        let is_filled = volume.is_some_and(|volume| self.is_filled(volume, is_short, has_disk_margin, now));
-        let full = volume.filter(|_| is_short || is_filled);
-        let own = self.measure_ceilings(sized.filter(|volume| volume.name == "data"), index, full.is_some());
-        *self.capacity.own_limits.lock() = Some(own);
-        Measured {
-            shortage: full.map(Shortage::Disk).or((index.slack() == 0).then_some(Shortage::Memory(index))),
+        let neighbours = &mut trends.neighbours;
+        let is_filled =
+            volume.is_some_and(|volume| self.is_filled(neighbours, volume, is_short, has_disk_margin, now));
+        let measured = Measured {
+            index,
+            size_in_use: store.size_in_use_in_bytes(),
+            full_volume: if is_short || is_filled { volume } else { None },
             is_filled,
-            has_margin: has_disk_margin && index.has_margin(),
+            has_disk_margin,
+        };
+
+        let sized = volume.filter(|volume| volume.free != u64::MAX);
+        let data_volume = sized.filter(|volume| volume.name == "data");
+        let is_near = |quota| store.size_in_bytes() > threshold::part(quota, threshold::RECLAIM);
+        let mut limits = MeasuredLimits {
+            own: Some(self.measure_ceilings(data_volume, &measured, neighbours)),
+            disk_bytes: sized.map(|volume| self.disk_bytes() + volume.slack()),
+            forecasts: Default::default(),
+            is_space_low: was_low || self.capacity.resources.quota_bytes.is_some_and(is_near),
+            is_memory_wasted: index.is_wasted(),
+        };
+        for usage in self.usages(&limits) {
+            limits.forecasts[usage.limit as usize] = trends.growth.record(usage, now).forecast;
+        }
+        (measured, limits)
+    }
+
+    fn update_metrics(&self, index: IndexMemory) {
+        let metrics = &self.metrics.capacity;
+        metrics.index_bytes.set(gauge(index.bytes));
+        metrics.disk_segment_bytes.set(gauge(self.engine.segments().bytes()));
+        if let Some(limit) = self.memory_limit() {
+            metrics.memory_limit_bytes.set(gauge(limit));
+            metrics.index_limit_bytes.set(gauge(index.alarm_bytes));
         }
     }
 
+    /// Frees expendable files if space is low, and otherwise restores the ballast. Returns the fullest volume afterwards,
+    /// and whether space was low.
+    fn manage_space(&self) -> io::Result<(Volume, bool)> {
+        let volume = self.measure_volumes()?;
+        let margin = self.wal.budget_bytes() / 4;
+        if volume.slack() < margin {
+            self.engine.drop_older_checkpoints()?;
+            if self.wal.last_beyond(u64::MAX, margin).is_some() {
+                self.wal_pressure.checkpoint_due.notify_one();
+                self.wal_pressure.grown.notify_one();
+            }
+            return Ok((self.measure_volumes()?, true));
+        }
+        let ballasts = &self.capacity.resources.ballasts;
+        // A directory at level 0 can return to Kvorum 0.1, which would never release a ballast file.
+        if self.engine.uses_segments()
+            && !self.flusher.is_disk_full()
+            && let Err(error) =
+                ballasts.iter().try_for_each(|ballast| ballast.restore(volume.reserve + margin))
+        {
+            tracing::debug!(%error, "cannot allocate the ballast file");
+        }
+        Ok((volume, false))
+    }
+
     /// Returns whether other programs have filled `volume`, and samples their share when that is due.
-    fn is_filled(&self, volume: Volume, is_short: bool, has_margin: bool, now: Instant) -> bool {
-        let mut known = self.neighbours.lock();
+    fn is_filled(
+        &self,
+        known: &mut Neighbours,
+        volume: Volume,
+        is_short: bool,
+        has_margin: bool,
+        now: Instant,
+    ) -> bool {
         known.have_filled_volume &= !has_margin;
         // Writes fail in spite of free space, so a shared limit is exhausted: inodes, a user's quota or a thin pool.
         known.have_filled_volume |= is_short && volume.slack() >= volume.margin();
@@ -198,7 +271,7 @@ impl CapacityCheck {
         }))
     }
 
-    pub(super) fn measure_volumes(&self) -> io::Result<Volume> {
+    fn measure_volumes(&self) -> io::Result<Volume> {
         let Self { engine, wal, metrics, .. } = self;
         let before = engine.working_bytes();
         let spaces = (engine.segments().space()?, wal.space()?);

@@ -8,18 +8,26 @@ use kvorum_core::membership::Refusal;
 use kvorum_core::space::PeerFree;
 use kvorum_core::types::MemberId;
 use kvorum_state::tenant::Free;
+use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
-use super::capacity::{CapacityCheck, REUSE_TIME};
+use super::capacity::REUSE_TIME;
+use super::limiter::Limiter;
 use super::shared_limits::{OwnLimits, find_outgrown, lowest};
 use crate::error::Error;
-use crate::node::holds::Needed;
 use crate::transport::fitness_message::{Ceilings, PeerSpace};
 
 /// A learner that has just started may be connected only to the leader. This covers several attempts to dial it.
 const LEARNER_WAIT: Duration = Duration::from_millis(500);
 
-impl CapacityCheck {
+/// The signals of [`Limiter::poll_peer_limits`].
+#[derive(Default)]
+pub(crate) struct PeerPoll {
+    due: Notify,
+    finished: Notify,
+}
+
+impl Limiter {
     pub(crate) fn free_space(&self) -> Free {
         let in_use = self.state.store().size_in_use_in_bytes();
         let own = self.own_limits().unwrap_or_default();
@@ -27,15 +35,11 @@ impl CapacityCheck {
     }
 
     fn own_limits(&self) -> Option<OwnLimits> {
-        let mut own = (*self.capacity.own_limits.lock())?;
+        let mut own = self.capacity.snapshot().limits.own?;
         if self.fitness.get().is_too_small {
             own.ceilings = Ceilings { disk: None, memory: None, ..own.ceilings };
         }
         Some(own)
-    }
-
-    pub(crate) fn other_voters(&self) -> Vec<MemberId> {
-        self.state.members().voters().map(|voter| voter.id).filter(|id| *id != self.me).collect()
     }
 
     fn peer_ceilings(&self) -> Ceilings {
@@ -44,20 +48,13 @@ impl CapacityCheck {
         lowest(voters.into_iter().filter_map(|id| reports.get(id)))
     }
 
-    /// Returns whether this voter has started full, and may be about to step aside again.
-    fn is_undecided(&self) -> bool {
-        let fitness = self.fitness.get();
-        let has_just_started = self.log_end_at_start.lock().is_some();
-        has_just_started
-            && !fitness.is_too_small
-            && !fitness.is_stuck
-            && self.is_voter(self.me)
-            && self.index_memory().slack() == 0
-    }
-
     /// Returns the ceilings to report to peers, or `None` until they are known. The peers then keep the previous ones.
     pub(crate) fn ceilings(&self) -> Option<Ceilings> {
-        let own = self.own_limits().filter(|_| !self.is_undecided())?;
+        // A stuck member always reports, because its peers would otherwise take it to have no limits.
+        if self.capacity.snapshot().is_undecided && !self.fitness.get().is_stuck {
+            return None;
+        }
+        let own = self.own_limits()?;
         // Only tenants need the ceilings of a silent voter, and only they keep its report current.
         let voters = if self.state.tenants().is_empty() { Vec::new() } else { self.other_voters() };
         let reports = self.peers.reports.lock();
@@ -66,7 +63,7 @@ impl CapacityCheck {
 
     /// Returns the free space to report to peers.
     pub(crate) fn space(&self) -> Option<PeerSpace> {
-        let free = PeerFree::of(self.me, &self.limits(Instant::now()))?;
+        let free = PeerFree::of(self.me, &self.limits())?;
         Some(PeerSpace {
             free_quota: free.quota_bytes,
             free_disk: free.disk_bytes,
@@ -85,11 +82,6 @@ impl CapacityCheck {
         })
     }
 
-    /// Returns which history this member's readers need.
-    pub(crate) fn needed_history(&self) -> Needed {
-        self.capacity.holds.lock().needed(self.state.store().compacted_revision(), Instant::now())
-    }
-
     /// Returns whether [`Self::free_space`] covers every voter that responds.
     pub(crate) fn knows_free_space(&self) -> bool {
         let now = Instant::now();
@@ -101,11 +93,11 @@ impl CapacityCheck {
     /// Waits until [`Self::knows_free_space`] holds, or there are no tenants.
     pub(crate) async fn learn_free_space(&self) {
         loop {
-            let polled = self.capacity.peers_polled.notified();
+            let polled = self.peer_poll.finished.notified();
             if self.knows_free_space() || self.state.tenants().is_empty() {
                 return;
             }
-            self.capacity.peers_due.notify_one();
+            self.peer_poll.due.notify_one();
             polled.await;
         }
     }
@@ -132,15 +124,22 @@ impl CapacityCheck {
         }
     }
 
-    /// Runs after each check. It is a separate task, so that a slow peer cannot delay this member's alarm.
+    /// Starts a poll if there are tenants, whose shares depend on the peers' limits.
+    pub(super) fn request_peer_limits(&self) {
+        if !self.state.tenants().is_empty() {
+            self.peer_poll.due.notify_one();
+        }
+    }
+
+    /// Keeps the peers' reports current. It is a separate task, so that a slow peer cannot delay this member's alarm.
     pub(crate) async fn poll_peer_limits(self: Arc<Self>) {
         loop {
-            self.capacity.peers_due.notified().await;
+            self.peer_poll.due.notified().await;
             // Without a leader there are no writes, and the other voters may still be starting.
             if self.status.get().leader.is_some() {
                 self.ask_peers().await;
             }
-            self.capacity.peers_polled.notify_waiters();
+            self.peer_poll.finished.notify_waiters();
             if !self.knows_free_space() {
                 sleep(self.timing.heartbeat).await;
             }

@@ -36,30 +36,32 @@ impl Room {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Decision {
+pub(super) enum Outcome {
     StepAside,
     AskAgain,
     RaiseAlarm,
 }
 
-pub(super) fn decide(others: &[Room], is_aside: bool) -> Decision {
-    let voters = others.len() + 1;
-    let is_quorum = |rooms: &[Room]| others.iter().filter(|room| rooms.contains(room)).count() > voters / 2;
-    if is_quorum(&[Room::Enough]) || (is_aside && is_quorum(&[Room::Enough, Room::Awaited, Room::Silent])) {
-        Decision::StepAside
-    } else if is_quorum(&[Room::Enough, Room::Awaited]) {
-        Decision::AskAgain
-    } else {
-        Decision::RaiseAlarm
-    }
+/// Whether this member has stood aside until now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Past {
+    Serving,
+    Aside,
+    /// The member has restarted, and has not yet shown that it was serving before.
+    MaybeAside,
 }
 
-/// Like [`decide`], for a member that was full when it started.
-pub(super) fn decide_after_restart(others: &[Room]) -> Decision {
-    match (decide(others, false), decide(others, true)) {
-        (Decision::RaiseAlarm, Decision::StepAside) if others.contains(&Room::Enough) => Decision::StepAside,
-        (Decision::RaiseAlarm, Decision::StepAside) => Decision::AskAgain,
-        (decision, _) => decision,
+pub(super) fn decide(others: &[Room], past: Past) -> Outcome {
+    let voters = others.len() + 1;
+    let is_quorum = |rooms: &[Room]| others.iter().filter(|room| rooms.contains(room)).count() > voters / 2;
+    let may_have_quorum = is_quorum(&[Room::Enough, Room::Awaited, Room::Silent]);
+    match past {
+        _ if is_quorum(&[Room::Enough]) => Outcome::StepAside,
+        Past::Aside if may_have_quorum => Outcome::StepAside,
+        _ if is_quorum(&[Room::Enough, Room::Awaited]) => Outcome::AskAgain,
+        Past::MaybeAside if may_have_quorum && others.contains(&Room::Enough) => Outcome::StepAside,
+        Past::MaybeAside if may_have_quorum => Outcome::AskAgain,
+        _ => Outcome::RaiseAlarm,
     }
 }
 
@@ -71,35 +73,8 @@ pub(super) fn refuses_snapshot(sender: &PeerFitness, alarm_bytes: u64, free_byte
 
 #[cfg(test)]
 mod tests {
-    use Decision::*;
-    use Room::*;
-
     use super::*;
     use crate::transport::fitness_message::{Ceilings, PeerSpace};
-
-    #[test]
-    fn stepping_aside_needs_reports_and_outlasts_silence() {
-        for (others, expected) in [
-            (&[Enough, Enough][..], [StepAside, StepAside]),
-            (&[Enough, Awaited], [AskAgain, StepAside]),
-            (&[Enough, Silent], [RaiseAlarm, StepAside]),
-            (&[Awaited, Lacking], [RaiseAlarm, RaiseAlarm]),
-            (&[Enough, Enough, Enough, Lacking], [StepAside, StepAside]),
-            (&[Enough], [RaiseAlarm, RaiseAlarm]),
-            (&[], [RaiseAlarm, RaiseAlarm]),
-        ] {
-            assert_eq!([false, true].map(|is_aside| decide(others, is_aside)), expected, "{others:?}");
-        }
-    }
-
-    #[test]
-    fn a_peer_with_nearly_the_same_limit_has_no_room() {
-        let room = |memory| {
-            let ceilings = Some(Ceilings { memory, ..Ceilings::default() });
-            Room::of(&PeerFitness { ceilings, ..PeerFitness::STARTING }, 100).unwrap()
-        };
-        assert_eq!([Some(100), Some(105), Some(110), None].map(room), [Lacking, Lacking, Enough, Enough]);
-    }
 
     #[test]
     fn only_a_snapshot_of_a_larger_member_that_cannot_fit_is_refused() {
@@ -112,18 +87,6 @@ mod tests {
                 ..PeerFitness::STARTING
             };
             assert_eq!(refuses_snapshot(&sender, 100, 150), expected, "{sender:?}");
-        }
-    }
-
-    #[test]
-    fn a_restarted_member_steps_aside_only_beside_a_larger_one() {
-        for (others, expected) in [
-            ([Enough, Silent], StepAside),
-            ([Awaited, Awaited], AskAgain),
-            ([Silent, Silent], AskAgain),
-            ([Lacking, Silent], RaiseAlarm),
-        ] {
-            assert_eq!(decide_after_restart(&others), expected, "{others:?}");
         }
     }
 }

@@ -16,6 +16,8 @@ pub const WARN: u64 = 80;
 pub const TENANT_SHARE: u64 = 80;
 /// Early compaction spares only what a reader is known to need.
 pub const COMPACT_PAST_UNKNOWN: u64 = 85;
+/// Disk space is reclaimed sooner once the database, with its compacted records, takes this much of the quota.
+pub const RECLAIM: u64 = 87;
 /// The limit counts as full, because a few writes would raise the alarm.
 pub const FULL: u64 = 90;
 /// Early compaction spares only the minimum retention.
@@ -35,6 +37,7 @@ pub const UNDO_SHARE: u64 = 90;
 // The remedies that cost nothing come first, and a warning means that they have not helped.
 const _: () = assert!(COMPACT_TO < GROW && GROW < COMPACT && COMPACT < WARN && END_WARNING < WARN);
 const _: () = assert!(WARN < COMPACT_PAST_UNKNOWN && COMPACT_PAST_UNKNOWN < COMPACT_PAST_READERS);
+const _: () = assert!(RECLAIM < FULL);
 // A runaway is refused only after the volumes could grow, and before its neighbours lose their history.
 const _: () = assert!(GROW < STOP_HISTORY && STOP_HISTORY < COMPACT);
 // A tenant that is alone is freed by early compaction before it is refused, and never fills the cluster.

@@ -9,7 +9,7 @@ mod tasks;
 use std::sync::{Arc, OnceLock};
 
 use kvorum_core::clock::WallClock;
-use kvorum_core::space::memory::{MemoryPlan, Part};
+use kvorum_core::space::memory::Part;
 use kvorum_core::types::MemberId;
 use kvorum_state::apply::State;
 use kvorum_state::engine::Engine;
@@ -234,7 +234,8 @@ impl Builder {
         let dialer = Arc::new(dialer(start, host.clone(), levels, state.clone(), Some(&log.votes)));
         let status = dialer.leaderships.status.clone();
         let (tasks, engine) = (Tasks::new(host.clone()), AsyncEngine::new(engine, host.clone()));
-        let memory = MemoryPlan::new(start.resources.as_ref().and_then(|resources| resources.memory_bytes));
+        let capacity = Arc::new(Capacity::new(start.resources.clone()));
+        let memory = capacity.resources.buffer_plan();
         engine.segments().enable_cache(memory.bytes(Part::ValueCache));
         let mut proposals = Proposals::new(me, status.clone(), waker.clone(), host.random());
         proposals.unpacked = UnpackedEntries::new(memory.bytes(Part::UnpackedEntries));
@@ -286,7 +287,7 @@ impl Builder {
             sync_gate: log.sync_gate.clone(),
             disk_reads: log.disk_reads.clone(),
             flusher: Arc::new(Flusher::new(engine.clone())),
-            capacity: Arc::new(Capacity::new(start.resources.clone())),
+            capacity,
             wal_pressure: Arc::default(),
             metrics,
             tasks,

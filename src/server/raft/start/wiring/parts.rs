@@ -31,8 +31,8 @@ use crate::requests::forwarded::ForwardReceiver;
 use crate::requests::leadership::LeadershipCheck;
 use crate::requests::read_index::ReadIndex;
 use crate::requests::write_check::WriteCheck;
-use crate::resources::capacity::CapacityCheck;
 use crate::resources::flow_control::{FlowControl, Window};
+use crate::resources::limiter::Limiter;
 use crate::transport::accept::Acceptor;
 use crate::transport::direct::DirectLinks;
 
@@ -113,7 +113,7 @@ impl Builder {
     }
 
     fn admission(&self, raft: &Raft, negotiation: &Arc<LevelNegotiation>) -> Admission {
-        let capacity = Arc::new(CapacityCheck {
+        let limiter = Arc::new(Limiter {
             me: self.me,
             capacity: self.capacity.clone(),
             state: self.state.clone(),
@@ -127,16 +127,18 @@ impl Builder {
             fitness: self.fitness.clone(),
             metrics: self.metrics.clone(),
             host: self.tasks.host.clone(),
-            neighbours: Default::default(),
-            log_end_at_start: Some(self.wal.bounds().1.unwrap_or(0)).into(),
+            stop: self.tasks.stop.clone(),
             timing: self.timing,
             status: self.status.clone(),
+            peer_poll: Default::default(),
+            refused_snapshot: Default::default(),
+            holds: Default::default(),
         });
-        let window = Window::new(self.capacity.resources.memory_bytes, self.wal.budget_bytes());
+        let window = Window::new(self.capacity.resources.buffer_plan(), self.wal.budget_bytes());
         let flow_control = FlowControl {
             timing: self.timing,
             window,
-            capacity: capacity.clone(),
+            limiter: limiter.clone(),
             state: self.state.clone(),
             wal: self.wal.clone(),
             reads: self.reads.clone(),
@@ -148,7 +150,7 @@ impl Builder {
             applied: self.applied.clone(),
             negotiation: negotiation.clone(),
             flow_control,
-            capacity,
+            limiter,
             verdict: self.dialer.verdict.clone(),
             wal_pressure: self.wal_pressure.clone(),
         }
@@ -277,7 +279,7 @@ impl Builder {
             stop: self.tasks.stop.clone(),
         });
         let control = ControlService {
-            capacity: admission.capacity.clone(),
+            limiter: admission.limiter.clone(),
             raft: raft.clone(),
             wall_clock: self.wall_clock.clone(),
             follower: follower.clone(),

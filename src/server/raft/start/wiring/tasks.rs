@@ -17,6 +17,7 @@ use crate::membership::promotion;
 use crate::repair::repairer::Repairer;
 use crate::repair::scrub::Scrubber;
 use crate::requests::submit::Submitter;
+use crate::resources::monitor::CapacityMonitor;
 use crate::transport::twin;
 
 impl Builder {
@@ -129,8 +130,8 @@ impl Builder {
         self.tasks.spawn(retention.clone().limit_wal());
         self.tasks.spawn(retention.make_checkpoints());
         if self.capacity.is_checked {
-            self.tasks.spawn(parts.admission.capacity.clone().run());
-            self.tasks.spawn(parts.admission.capacity.clone().poll_peer_limits());
+            self.tasks.spawn(CapacityMonitor::new(parts.admission.limiter.clone()).run());
+            self.tasks.spawn(parts.admission.limiter.clone().poll_peer_limits());
         }
     }
 }
