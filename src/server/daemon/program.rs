@@ -30,7 +30,7 @@ pub fn main() -> ExitCode {
         return refuse(&NotStarted::Invalid(error.to_string()));
     }
     panics::exit_on_panic();
-    let threads = server::fit_threads(config.api_threads, config.memory_bytes);
+    let threads = server::fit_threads(config.api_threads, config.buffer_memory_bytes);
     if threads < config.api_threads {
         tracing::warn!(
             threads,

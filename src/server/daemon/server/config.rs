@@ -97,6 +97,8 @@ pub struct Config {
     pub quota_backend_bytes: i64,
     /// `--kvorum-memory-limit-bytes`, or else the detected limit. `None` means no limit.
     pub memory_bytes: Option<u64>,
+    /// The memory from which buffers and caches are sized: `memory_bytes`, or a cgroup's lower `memory.high`.
+    pub buffer_memory_bytes: Option<u64>,
     /// The limit is that of the cgroup or the machine at the start.
     pub detects_memory: bool,
     /// `--kvorum-api-threads`; 0 selects a number from the CPU count.
@@ -343,6 +345,7 @@ fn build(settings: &Settings) -> Result<Config, String> {
         count => count,
     };
     let keep = |value: u64| usize::try_from(value).unwrap_or(usize::MAX);
+    let memory = memory_limit::resolve(settings.int("kvorum-memory-limit-bytes"))?;
     Ok(Config {
         first_start: first_start(settings, &name, &advertise_peer)?,
         name_servers: name_servers(settings)?,
@@ -367,7 +370,8 @@ fn build(settings: &Settings) -> Result<Config, String> {
         max_concurrent_streams: u32::try_from(settings.uint("max-concurrent-streams")).unwrap_or(u32::MAX),
         quota_backend_bytes: settings.int("quota-backend-bytes"),
         detects_memory: settings.int("kvorum-memory-limit-bytes") == 0,
-        memory_bytes: memory_limit::resolve(settings.int("kvorum-memory-limit-bytes"))?,
+        memory_bytes: memory.bytes,
+        buffer_memory_bytes: memory.buffer_bytes,
         api_threads: api_threads(settings)?,
         auto_compaction: retention(settings, "auto-compaction-retention")?,
         min_retention: min_retention(settings)?,

@@ -90,7 +90,7 @@ impl Facts for Running {
         metrics.own.feature_level.set(self.state.feature_level().0.into());
         metrics.auth.revision.set(self.state.auth().revision().cast_signed());
         if self.detects_memory
-            && let Ok(Some(bytes)) = super::memory_limit::resolve(0)
+            && let Ok(Some(bytes)) = super::memory_limit::resolve(0).map(|limits| limits.bytes)
         {
             metrics.capacity.next_memory_limit_bytes.set(bytes.cast_signed());
         }

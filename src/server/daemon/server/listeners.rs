@@ -315,7 +315,7 @@ fn audited(routes: Router, audit: Option<&rpc::AuditLog>, config: &Config) -> Ro
 
 /// Requests have budgets only under a cgroup or the flag. `overload` alone protects the machine's memory.
 fn request_memory_bytes(config: &Config) -> Option<u64> {
-    config.memory_bytes.filter(|bytes| !is_machine_size(*bytes))
+    config.buffer_memory_bytes.filter(|bytes| !is_machine_size(*bytes))
 }
 
 fn client_pool(config: &Config, budget: Budget) -> Pool {

@@ -1,19 +1,35 @@
 //! Finds the memory limit of this process: the smallest of its cgroup's, the parent cgroups' and the machine's.
+//!
+//! A cgroup's `memory.high` is no such limit, because the kernel only throttles a process above it. Buffers and caches are
+//! sized to stay below it, but it raises no alarm.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-const FLAG_BYTES_MIN: i64 = kvorum_core::space::MEMORY_BYTES_MIN.cast_signed();
+use kvorum_core::space::MEMORY_BYTES_MIN;
+
+const FLAG_BYTES_MIN: i64 = MEMORY_BYTES_MIN.cast_signed();
+
+/// `None` means no limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct MemoryLimits {
+    pub bytes: Option<u64>,
+    /// The memory from which buffers and caches are sized.
+    pub buffer_bytes: Option<u64>,
+}
 
 /// Interprets `--kvorum-memory-limit-bytes`.
-pub(super) fn resolve(flag: i64) -> Result<Option<u64>, String> {
+pub(super) fn resolve(flag: i64) -> Result<MemoryLimits, String> {
     match flag {
         0 => Ok(detect(&|path| fs::read_to_string(path).unwrap_or_default())),
         1..FLAG_BYTES_MIN => Err(format!(
             "--kvorum-memory-limit-bytes={flag} is too low; use at least {FLAG_BYTES_MIN}, 0 to detect the limit, \
              or -1 for none"
         )),
-        _ => Ok(u64::try_from(flag).ok()),
+        _ => {
+            let bytes = u64::try_from(flag).ok();
+            Ok(MemoryLimits { bytes, buffer_bytes: bytes })
+        }
     }
 }
 
@@ -44,9 +60,10 @@ impl SocketMemory {
 }
 
 /// `read` returns an empty string for a missing file.
-fn detect(read: &dyn Fn(&Path) -> String) -> Option<u64> {
+fn detect(read: &dyn Fn(&Path) -> String) -> MemoryLimits {
     let machine = field(&read("/proc/meminfo".as_ref()), "MemTotal:").map(|kib| kib << 10);
-    let limits = cgroups(read).into_iter().flat_map(|cgroup| {
+    let cgroups = cgroups(read);
+    let limits = cgroups.iter().flat_map(|cgroup| {
         let read = |name| read(&cgroup.join(name));
         [
             read("memory.max").trim().parse().ok(),
@@ -55,7 +72,11 @@ fn detect(read: &dyn Fn(&Path) -> String) -> Option<u64> {
             field(&read("memory.stat"), "hierarchical_memory_limit"),
         ]
     });
-    limits.flatten().chain(machine).min()
+    let bytes = limits.flatten().chain(machine).min();
+    let highs = cgroups.iter().filter_map(|cgroup| read(&cgroup.join("memory.high")).trim().parse().ok());
+    // Smaller budgets would refuse ordinary requests.
+    let buffer_bytes = highs.map(|high: u64| high.max(MEMORY_BYTES_MIN)).chain(bytes).min();
+    MemoryLimits { bytes, buffer_bytes }
 }
 
 /// Returns the directories of this process's cgroups and their parents, innermost first.
@@ -92,11 +113,12 @@ mod tests {
     use super::*;
 
     fn limit(mounts: &str, cgroups: &str, files: &[(&str, &str)]) -> Option<u64> {
-        let proc = [
-            ("/proc/self/mountinfo", mounts),
-            ("/proc/self/cgroup", cgroups),
-            ("/proc/meminfo", "MemTotal:  8 kB\n"),
-        ];
+        limits(mounts, cgroups, "MemTotal:  8 kB\n", files).bytes
+    }
+
+    fn limits(mounts: &str, cgroups: &str, meminfo: &str, files: &[(&str, &str)]) -> MemoryLimits {
+        let proc =
+            [("/proc/self/mountinfo", mounts), ("/proc/self/cgroup", cgroups), ("/proc/meminfo", meminfo)];
         detect(&|path| {
             let file = proc.iter().chain(files).find(|(name, _)| path == Path::new(name));
             file.map_or("", |(_, text)| text).to_owned()
@@ -110,6 +132,26 @@ mod tests {
         assert_eq!(limit(mount, "0::/", &[("/cg/memory.max", "max\n")]), Some(8192));
         let nested = [("/cg/pod/db/memory.max", "300\n"), ("/cg/pod/memory.max", "200\n")];
         assert_eq!(limit(mount, "0::/pod/db", &nested), Some(200));
+    }
+
+    #[test]
+    fn memory_high_sizes_the_buffers_but_is_no_limit() {
+        let mib = |max: &str, high: &str, parent_high: &str| {
+            let files =
+                [("/cg/db/memory.max", max), ("/cg/db/memory.high", high), ("/cg/memory.high", parent_high)];
+            let found = limits(
+                "30 24 0:26 / /cg rw - cgroup2 cgroup2 rw",
+                "0::/db",
+                "MemTotal: 1048576 kB\n",
+                &files,
+            );
+            [found.bytes, found.buffer_bytes].map(|bytes| bytes.unwrap() >> 20)
+        };
+        assert_eq!(mib("max\n", "max\n", "max\n"), [1024, 1024]);
+        assert_eq!(mib("max\n", "268435456\n", "max\n"), [1024, 256]);
+        assert_eq!(mib("536870912\n", "268435456\n", "134217728\n"), [512, 128]);
+        assert_eq!(mib("134217728\n", "268435456\n", "max\n"), [128, 128]);
+        assert_eq!(mib("max\n", "0\n", "max\n"), [1024, 32]);
     }
 
     #[test]
@@ -141,8 +183,9 @@ mod tests {
 
     #[test]
     fn the_flag_overrides_detection() {
-        assert_eq!(resolve(1 << 40), Ok(Some(1 << 40)));
-        assert_eq!(resolve(-1), Ok(None));
+        let both = |bytes| Ok(MemoryLimits { bytes, buffer_bytes: bytes });
+        assert_eq!(resolve(1 << 40), both(Some(1 << 40)));
+        assert_eq!(resolve(-1), both(None));
         assert!(resolve(256).unwrap_err().contains("=256 is too low"));
     }
 }

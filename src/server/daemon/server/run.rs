@@ -157,6 +157,7 @@ fn log_config(config: &Config) {
         snapshot_count = config.snapshot_count,
         snapshot_catchup_entries = config.snapshot_catchup_entries,
         memory_limit_bytes = config.memory_bytes,
+        buffer_memory_bytes = config.buffer_memory_bytes,
         "starting a member"
     );
     config.log_notes();

@@ -46,7 +46,7 @@ pub(super) async fn open(
     let hub = Hub::new(state.store().clone());
     let watchers = hub.clone();
     let written = metrics.clone();
-    if let Some(bytes) = MemoryPlan::new(config.memory_bytes).budget(Part::Events) {
+    if let Some(bytes) = MemoryPlan::new(config.buffer_memory_bytes).budget(Part::Events) {
         let written = metrics.clone();
         state.store().limit_events(bytes, move |events| count_events(&written, events));
     }
@@ -69,7 +69,7 @@ pub(super) async fn open(
         lineage: bootstrapper.lineage(),
         resources: Some(raft::Resources {
             memory_bytes: config.memory_bytes,
-            buffer_memory_bytes: config.memory_bytes,
+            buffer_memory_bytes: config.buffer_memory_bytes,
             quota_bytes: config.quota_bytes(),
             ballasts: ballasts(config),
         }),
@@ -110,7 +110,7 @@ fn wal_options(config: &Config, metrics: &Metrics) -> wal::Options {
         on_sync: Some(Arc::new(move |took| fsync.disk.wal_fsync.observe(took))),
         on_write: Some(Arc::new(move |bytes, took| written.disk.wrote(bytes, took))),
         unsafe_no_fsync: config.unsafe_no_fsync,
-        tail_bytes: MemoryPlan::new(config.memory_bytes).bytes(Part::WalCache),
+        tail_bytes: MemoryPlan::new(config.buffer_memory_bytes).bytes(Part::WalCache),
         ballast: ballasts(config).pop(),
         waits_for_space: true,
         ..default
