@@ -166,6 +166,8 @@ fn a_small_voter_steps_aside_still_counts_and_returns_with_more_memory() {
         assert_no_alarm(&client).await;
         let index = cluster.members[2].state().await.unwrap().limits.pop().unwrap();
         assert!(index.used_bytes < 19 << 20, "{index:?}");
+        let (Ok(status) | Err(status)) = ctl(&cluster.members[0], "status").await;
+        assert!(!status.contains("Compact"), "the member would not apply a cleanup: {status}");
 
         cluster.members[2].kill();
         cluster.members[2].flags.pop();

@@ -192,7 +192,10 @@ impl Summary {
                 .filter(|probe| probe.is_given)
                 .map(|probe| probe.url.clone())
                 .collect(),
-            size_bytes: probes.iter().filter_map(|probe| size(probe)).max(),
+            size_bytes: not_aside(&probes)
+                .filter_map(size)
+                .max()
+                .or_else(|| probes.iter().find_map(|probe| size(probe))),
             quota_bytes: probes.iter().filter_map(|probe| quota(probe)).min(),
             alarms: alarms(&probes, &listed, name_of),
             auth_enabled: survey
@@ -299,8 +302,8 @@ impl Summary {
                 "Writes stop at the quota. Compact, delete keys or raise --quota-backend-bytes.".to_owned(),
             );
         }
-        // The warning of a member that has stepped aside already names the cause.
-        let limits = states().filter(|state| !state.stepped_aside).flat_map(|state| state.limits.clone());
+        let limits =
+            not_aside(probes).filter_map(|probe| probe.state.as_ref()).flat_map(|state| state.limits.clone());
         let tightest = Usage::tightest(limits.filter(|usage| usage.limit != Limit::Quota));
         if let Some(usage) = tightest.filter(|usage| usage.percent().cast_signed() >= QUOTA_WARNING_PERCENT) {
             let (limit, percent, history) = (usage.limit, usage.percent(), usage.history_percent());
@@ -315,7 +318,7 @@ impl Summary {
         let named = self.name_probes(survey);
         warnings.extend(find_unequal(&named));
         warnings.extend(named.iter().filter_map(|(name, probe)| find_resized(name, probe)));
-        let ratios = probes.iter().flat_map(|probe| probe.values("kvorum_tenant_used_ratio"));
+        let ratios = not_aside(probes).flat_map(|probe| probe.values("kvorum_tenant_used_ratio"));
         let fullest = ratios.map(|ratio| (ratio * 100.0).round() as i64).max();
         if let Some(percent) = fullest.filter(|percent| *percent >= QUOTA_WARNING_PERCENT) {
             warnings
@@ -492,6 +495,15 @@ const CERTIFICATE_EXPIRY: &str = "kvorum_tls_certificate_expiry_timestamp_second
 
 fn is_foreign(survey: &Survey, probe: &Probe) -> bool {
     probe.cluster_id().is_some_and(|id| Some(id) != survey.cluster_id)
+}
+
+/// Leaves out the members that have stepped aside. They may have stopped applying entries, so no cleanup would change their
+/// figures, and their own warnings say what brings them back.
+fn not_aside<'a>(probes: &'a [&'a Probe]) -> impl Iterator<Item = &'a Probe> {
+    let is_aside = |state: &MemberState| {
+        state.stepped_aside || state.verdict.is_some_and(|verdict| verdict.has(Cause::MemoryFull))
+    };
+    probes.iter().copied().filter(move |probe| !probe.state.as_ref().is_some_and(is_aside))
 }
 
 /// Lists the endpoints that still run in an epoch which another has left.

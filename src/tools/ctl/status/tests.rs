@@ -177,6 +177,34 @@ fn a_full_volume_is_no_reason_to_delete_keys() {
 }
 
 #[test]
+fn a_voter_that_is_aside_for_memory_needs_only_a_restart() {
+    let warnings = |is_aside| {
+        let summary = summarize(|survey| {
+            survey.probes[0].metrics = "kvorum_memory_limit_bytes 1073741824\n".into();
+            survey.probes[2].metrics =
+                "kvorum_memory_limit_bytes 67108864\nkvorum_tenant_used_ratio 0.9\n".into();
+            status(survey, 2).db_size_in_use = 2 << 30;
+            let state = survey.probes[2].state.as_mut().unwrap();
+            state.verdict = Some(Verdict::default().with(Cause::MemoryFull, is_aside));
+            state.limits = vec![Usage {
+                limit: Limit::Memory,
+                limit_bytes: 100,
+                used_bytes: 200,
+                history_bytes: 0,
+                forecast: Forecast::Unknown,
+            }];
+        });
+        summary.warnings
+    };
+    let restart = "The memory limit of m3 is 64.0 MiB, but m1 has 1.0 GiB. Restart m3 with the same.";
+    assert_eq!(warnings(true), [format!("m3: {}", Cause::MemoryFull), restart.to_owned()]);
+    let serving = warnings(false).join(" ");
+    for expected in ["Writes stop at the quota", "200% of its index memory", "A tenant uses 90%", restart] {
+        assert!(serving.contains(expected), "{serving}");
+    }
+}
+
+#[test]
 fn a_learner_that_is_in_sync_is_offered_for_promotion() {
     let summary = summarize(|survey| survey.list.as_mut().unwrap()[2].is_learner = true);
     assert_eq!(summary.phase, Phase::Running);
