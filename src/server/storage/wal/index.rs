@@ -1,7 +1,15 @@
-//! The log in memory: for each entry its term, its place on the disk, and for the newest its payload.
+//! The log in memory: the newest entries with their payloads, and a sparse index of the older ones.
 //!
-//! What always holds: slots are contiguous from `first`; a slot has a payload, a place, or both;
-//! only slots with a place may give up their payload.
+//! ```text
+//! spans                              tail
+//! | 0 to 611 | 612 to 1203 | ... |   | 90210 | 90211 | ... | 90874 |
+//! ```
+//!
+//! An entry is appended to the tail. When the tail exceeds its budget, its oldest entries move into a [`Span`], but only
+//! once they are written. The entries are contiguous from the first span to the end of the tail.
+//!
+//! A member that cannot apply purges nothing, so the index must stay small for a log of any length. A log of 1 GiB
+//! needs about 0.5 MiB of spans, and one of 100 GiB about 7 MiB.
 
 use std::collections::VecDeque;
 use std::io;
@@ -11,9 +19,15 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::files::Watermark;
-use super::segment::{Content, Header, Place, entry_record_bytes, stored_bytes};
+use super::segment::{Header, Place, stored_bytes};
+use super::span::{Extent, Span};
 use super::{Entry, FindValues, Record, Recovered};
 use crate::fs::File;
+
+/// A read fetches whole spans, so they start small. They grow by [`SPAN_BYTES_STEP`] for each span in the index.
+pub(super) const SPAN_BYTES_MIN: usize = 64 << 10;
+const SPAN_BYTES_MAX: usize = 1 << 20;
+const SPAN_BYTES_STEP: usize = 16;
 
 /// An open segment: where its entries are read from.
 #[derive(Clone)]
@@ -24,20 +38,29 @@ pub(super) struct Segment {
     pub(super) greatest: Option<u64>,
 }
 
+/// An entry of the tail.
 struct Slot {
     term: u64,
-    payload_bytes: u32,
-    payload: Option<Bytes>,
-    place: Option<Place>,
+    payload: Bytes,
+    /// `None` until it is written.
+    extent: Option<Extent>,
+}
+
+impl Slot {
+    fn memory_bytes(&self) -> usize {
+        size_of::<Slot>() + self.payload.len()
+    }
 }
 
 #[derive(Default)]
 pub(super) struct Index {
-    first: u64,
-    slots: VecDeque<Slot>,
-    /// Slots below this position hold no payload (a budget of 0, as in recovery, keeps none).
-    cached_from: usize,
+    spans: VecDeque<Span>,
+    /// The index of the first slot, which follows the last span.
+    tail_first: u64,
+    tail: VecDeque<Slot>,
+    /// The memory of the tail.
     pub(super) cached_bytes: usize,
+    /// This is 0 during recovery.
     tail_bytes_max: usize,
     vote: Option<Bytes>,
     committed: Option<Bytes>,
@@ -55,45 +78,76 @@ pub(super) struct Index {
     pub(super) watermark: Option<Watermark>,
 }
 
-/// An entry found: with its payload, or where to read it.
-pub(super) enum Found {
-    Here(Entry),
-    There { index: u64, term: u64, payload_bytes: usize, place: Place, segment: Segment },
+/// Entries that are in memory or at a known position on disk.
+pub struct Located {
+    spans: Vec<(Span, Segment)>,
+    /// These follow the spans.
+    cached: Vec<Entry>,
+    bytes_max: usize,
 }
 
 impl Index {
     pub(super) fn first(&self) -> Option<u64> {
-        (!self.slots.is_empty()).then_some(self.first)
+        let first = self.spans.front().map_or(self.tail_first, |span| span.first);
+        (first < self.end()).then_some(first)
     }
 
     pub(super) fn last(&self) -> Option<u64> {
-        (!self.slots.is_empty()).then(|| self.first + self.slots.len() as u64 - 1)
+        self.first().map(|_| self.end() - 1)
+    }
+
+    fn end(&self) -> u64 {
+        self.tail_first + self.tail.len() as u64
+    }
+
+    /// Returns the parts of the spans that are in `range`.
+    fn spans_in(&self, range: Range<u64>) -> impl DoubleEndedIterator<Item = Span> {
+        // Most reads are of the tail, and need no search.
+        let positions = if range.start < self.tail_first && !range.is_empty() {
+            self.spans.partition_point(|span| span.end() <= range.start)
+                ..self.spans.partition_point(|span| span.first < range.end)
+        } else {
+            0..0
+        };
+        self.spans.range(positions).filter_map(move |span| span.clip(&range))
+    }
+
+    /// Returns the slots that are in `range`, each with its index.
+    fn slots_in(&self, range: Range<u64>) -> impl DoubleEndedIterator<Item = (u64, &Slot)> {
+        let present = range.start.max(self.tail_first)..range.end.min(self.end());
+        present.map(move |index| (index, &self.tail[(index - self.tail_first) as usize]))
     }
 
     /// Term and index of the first entry of each term that is present.
     pub(super) fn terms(&self) -> Vec<(u64, u64)> {
+        let spans = self.spans.iter().map(|span| (span.term, span.first));
+        let slots = self.slots_in(0..u64::MAX).map(|(index, slot)| (slot.term, index));
         let mut terms: Vec<(u64, u64)> = Vec::new();
-        for (slot, index) in self.slots.iter().zip(self.first..) {
-            if terms.last().is_none_or(|(term, _)| *term != slot.term) {
-                terms.push((slot.term, index));
+        for (term, index) in spans.chain(slots) {
+            if terms.last().is_none_or(|(last, _)| *last != term) {
+                terms.push((term, index));
             }
         }
         terms
     }
 
     pub(super) fn positions(&self, range: Range<u64>) -> Vec<(u64, u64)> {
-        let present = range.start.max(self.first)..range.end.min(self.first + self.slots.len() as u64);
-        present.map(|index| (self.slots[(index - self.first) as usize].term, index)).collect()
+        let spans = self.spans_in(range.clone());
+        let older = spans.flat_map(|span| (span.first..span.end()).map(move |index| (span.term, index)));
+        older.chain(self.slots_in(range).map(|(index, slot)| (slot.term, index))).collect()
     }
 
-    pub(super) fn last_beyond(&self, through: u64, bytes: u64) -> Option<u64> {
-        let count = through.saturating_add(1).saturating_sub(self.first).min(self.slots.len() as u64);
-        let mut total = 0;
-        let at = self.slots.range(..count as usize).rposition(|slot| {
-            total += stored_bytes(slot.payload_bytes as usize);
-            total > bytes
-        });
-        Some(self.first + at? as u64)
+    pub(super) fn last_beyond(&self, through: u64, mut bytes: u64) -> Option<u64> {
+        let range = 0..through.saturating_add(1);
+        for (index, slot) in self.slots_in(range.clone()).rev() {
+            let Some(left) = bytes.checked_sub(stored_bytes(slot.payload.len())) else { return Some(index) };
+            bytes = left;
+        }
+        for span in self.spans_in(range).rev() {
+            let Some(left) = bytes.checked_sub(span.bytes()) else { return Some(span.last_beyond(bytes)) };
+            bytes = left;
+        }
+        None
     }
 
     pub(super) fn purged_through(&self) -> Option<u64> {
@@ -102,10 +156,19 @@ impl Index {
 
     pub(super) fn set_tail_bytes_max(&mut self, bytes: usize) {
         self.tail_bytes_max = bytes;
-        self.trim_payloads();
+        self.trim_tail();
     }
 
-    /// Takes in a record as it is appended or recovered.
+    /// Takes in a record that was read from a segment, without keeping an entry's payload.
+    pub(super) fn note_stored(&mut self, record: &Record, extent: Extent) {
+        self.note(record);
+        if let Record::Entry(entry) = record {
+            self.set_extent(entry.index, entry.term, extent);
+            self.trim_tail();
+        }
+    }
+
+    /// Takes in a record as it is appended.
     pub(super) fn note(&mut self, record: &Record) {
         match record {
             Record::Entry(entry) => self.note_entry(entry),
@@ -117,26 +180,29 @@ impl Index {
     }
 
     fn note_entry(&mut self, entry: &Entry) {
-        if self.slots.is_empty() {
-            self.first = entry.index;
+        if self.first().is_none() {
+            self.tail_first = entry.index;
         }
-        assert_eq!(entry.index, self.first + self.slots.len() as u64, "entries are appended without a gap");
-        self.cached_bytes += entry.payload.len();
-        self.slots.push_back(Slot {
-            term: entry.term,
-            payload_bytes: entry.payload.len() as u32,
-            payload: Some(entry.payload.clone()),
-            place: None,
-        });
+        assert_eq!(entry.index, self.end(), "entries are appended without a gap");
+        let slot = Slot { term: entry.term, payload: entry.payload.clone(), extent: None };
+        self.cached_bytes += slot.memory_bytes();
+        self.tail.push_back(slot);
     }
 
     fn truncate_after(&mut self, last: Option<u64>) {
-        let keep = last.map_or(0, |last| (last + 1).saturating_sub(self.first)) as usize;
-        while self.slots.len() > keep {
-            let slot = self.slots.pop_back().expect("longer than what is kept");
-            self.forget(&slot);
+        let end = last.map_or(0, |last| last + 1);
+        while self.end() > end
+            && let Some(slot) = self.tail.pop_back()
+        {
+            self.cached_bytes -= slot.memory_bytes();
         }
-        self.cached_from = self.cached_from.min(self.slots.len());
+        self.tail_first = self.tail_first.min(end);
+        while let Some(span) = self.spans.pop_back() {
+            if let Some(kept) = span.clip(&(0..end)) {
+                self.spans.push_back(kept);
+                break;
+            }
+        }
     }
 
     fn purge(&mut self, through: u64, position: &Bytes) {
@@ -144,12 +210,20 @@ impl Index {
             return;
         }
         self.purged = Some((through, position.clone()));
-        while self.first <= through {
-            let Some(slot) = self.slots.pop_front() else { break };
-            self.forget(&slot);
-            self.first += 1;
-            self.cached_from = self.cached_from.saturating_sub(1);
+        while let Some(span) = self.spans.pop_front() {
+            if let Some(kept) = span.clip(&(through + 1..u64::MAX)) {
+                self.spans.push_front(kept);
+                break;
+            }
         }
+        while self.tail_first <= through && self.pop_slot().is_some() {}
+    }
+
+    fn pop_slot(&mut self) -> Option<Slot> {
+        let slot = self.tail.pop_front()?;
+        self.tail_first += 1;
+        self.cached_bytes -= slot.memory_bytes();
+        Some(slot)
     }
 
     /// Holds no entry yet, and goes on in the same segment with the same vote and commit hint.
@@ -158,57 +232,59 @@ impl Index {
         Index { vote: self.vote.clone(), committed: self.committed.clone(), segments, ..Index::default() }
     }
 
-    fn forget(&mut self, slot: &Slot) {
-        if let Some(payload) = &slot.payload {
-            self.cached_bytes -= payload.len();
-        }
-    }
-
-    /// The entry now lies on the disk (perhaps not yet durable). A later truncation may have
-    /// replaced the slot by one of another term; that one has a place of its own to come.
-    pub(super) fn set_place(&mut self, index: u64, term: u64, place: Place) {
-        if let Some(slot) = index.checked_sub(self.first).and_then(|at| self.slots.get_mut(at as usize))
+    /// Records where an entry was written. It may not be durable yet. A later truncation may have replaced it with an
+    /// entry of another term, which gets its own extent when it is written.
+    pub(super) fn set_extent(&mut self, index: u64, term: u64, extent: Extent) {
+        if let Some(slot) = index.checked_sub(self.tail_first).and_then(|at| self.tail.get_mut(at as usize))
             && slot.term == term
         {
-            slot.place = Some(place);
+            slot.extent = Some(extent);
         }
     }
 
-    /// Gives up the oldest payloads beyond the budget.
-    pub(super) fn trim_payloads(&mut self) {
+    /// Moves the oldest entries of the tail into spans, until the tail fits its budget or they are not written yet.
+    pub(super) fn trim_tail(&mut self) {
         while self.cached_bytes > self.tail_bytes_max
-            && let Some(slot) = self.slots.get_mut(self.cached_from)
-            && slot.place.is_some()
+            && let Some(Slot { term, payload, extent: Some(extent) }) = self.tail.front()
         {
-            if let Some(payload) = slot.payload.take() {
-                self.cached_bytes -= payload.len();
-            }
-            self.cached_from += 1;
+            let span = Span::new(self.tail_first, *term, payload.len(), *extent);
+            self.push_span(span);
+            self.pop_slot();
         }
     }
 
-    pub(super) fn find(&self, range: Range<u64>, bytes_max: usize) -> Vec<Found> {
-        let end = self.first + self.slots.len() as u64;
-        let mut bytes = 0;
-        let mut found = Vec::new();
-        for index in range.start.max(self.first)..range.end.min(end) {
-            let slot = &self.slots[(index - self.first) as usize];
-            bytes += slot.payload_bytes as usize;
-            if bytes > bytes_max && !found.is_empty() {
-                break;
-            }
-            found.push(self.found(index, slot));
+    fn push_span(&mut self, span: Span) {
+        let bytes_max = (self.spans.len() * SPAN_BYTES_STEP).clamp(SPAN_BYTES_MIN, SPAN_BYTES_MAX);
+        if let Some(last) = self.spans.back_mut()
+            && let Some(joined) = last.join(&span, bytes_max as u32)
+        {
+            *last = joined;
+        } else {
+            self.spans.push_back(span);
         }
-        found
     }
 
-    fn found(&self, index: u64, slot: &Slot) -> Found {
-        if let Some(payload) = &slot.payload {
-            return Found::Here(Entry { index, term: slot.term, payload: payload.clone() });
+    /// Returns the memory that the spans and the tail use.
+    #[cfg(test)]
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.spans.len() * size_of::<Span>() + self.cached_bytes
+    }
+
+    pub(super) fn locate(&self, range: Range<u64>, bytes_max: usize) -> Located {
+        let mut located = Located { spans: Vec::new(), cached: Vec::new(), bytes_max };
+        let mut fits = budget(bytes_max);
+        for span in self.spans_in(range.clone()) {
+            if !fits(span.bytes() as usize) {
+                return located;
+            }
+            let segment = self.segment(span.extent.sequence).expect("a segment stays while its entries do");
+            located.spans.push((span, segment.clone()));
         }
-        let place = slot.place.expect("a slot without payload has a place");
-        let segment = self.segment(place.sequence).expect("a segment stays while its entries do").clone();
-        Found::There { index, term: slot.term, payload_bytes: slot.payload_bytes as usize, place, segment }
+        let slots = self.slots_in(range).take_while(|(_, slot)| fits(slot.payload.len()));
+        located.cached = slots
+            .map(|(index, slot)| Entry { index, term: slot.term, payload: slot.payload.clone() })
+            .collect();
+        located
     }
 
     pub(super) fn segment(&self, sequence: u64) -> Option<&Segment> {
@@ -231,35 +307,38 @@ impl Index {
             purged: self.purged.clone(),
             first: self.first(),
             last: self.last(),
-            last_term: self.slots.back().map(|slot| slot.term),
+            last_term: self.tail.back().map(|slot| slot.term).or(self.spans.back().map(|span| span.term)),
         }
     }
 }
 
-impl Found {
-    /// Reads the entry from the disk where memory does not hold it.
-    pub(super) fn load(self) -> io::Result<Entry> {
-        let (index, term, payload_bytes, place, segment) = match self {
-            Found::Here(entry) => return Ok(entry),
-            Found::There { index, term, payload_bytes, place, segment } => {
-                (index, term, payload_bytes, place, segment)
-            }
-        };
-        let mut bytes = vec![0; entry_record_bytes(payload_bytes)];
-        let count = segment.file.read_at(&mut bytes, place.offset)?;
-        match segment.header.decode_record(&bytes[..count], place.offset) {
-            Some((Content::Record(Record::Entry(entry)), _))
-                if entry.index == index && entry.term == term =>
-            {
-                Ok(entry)
-            }
-            _ => Err(io::Error::new(
-                io::ErrorKind::InvalidData,
-                format!(
-                    "log entry {index} is unreadable in segment {} at offset {}",
-                    place.sequence, place.offset
-                ),
-            )),
+impl Located {
+    /// Returns whether [`Self::load`] needs no disk read.
+    pub fn is_cached(&self) -> bool {
+        self.spans.is_empty()
+    }
+
+    pub fn load(self) -> io::Result<Vec<Entry>> {
+        if self.is_cached() {
+            return Ok(self.cached);
         }
+        let mut entries = Vec::new();
+        for (span, segment) in &self.spans {
+            span.read(segment.header, &*segment.file, &mut entries)?;
+        }
+        entries.extend(self.cached);
+        // The first span may exceed the limit, and the size of a clipped one is an estimate.
+        let mut fits = budget(self.bytes_max);
+        entries.retain(|entry| fits(entry.payload.len()));
+        Ok(entries)
+    }
+}
+
+/// Returns a function that adds up sizes, and returns whether the sum is within `bytes_max`. The first size always fits.
+fn budget(bytes_max: usize) -> impl FnMut(usize) -> bool {
+    let mut total: Option<usize> = None;
+    move |bytes| {
+        let before = total.replace(total.unwrap_or(0) + bytes);
+        before.is_none_or(|before| before + bytes <= bytes_max)
     }
 }

@@ -5,7 +5,7 @@
 //!                                                           fdatasync, then every `done` in order
 //! append_here()  the same on the caller's thread, while the writer has nothing to do
 //! open()   --> recovery: scan the segments, rebuild the Index, seal the torn tail
-//! read()   --> Index: payload still in memory, or its place in a segment
+//! read()   --> Index: the payload is still in memory, or a span says where to find it
 //! Look::pieces()  what a damaged log still holds; Wal::replace()  a whole one in its place
 //! ```
 //!
@@ -27,6 +27,7 @@ mod replace;
 mod salvage;
 mod scrub;
 mod segment;
+mod span;
 #[cfg(test)]
 mod tests;
 mod writer;
@@ -44,6 +45,7 @@ use parking_lot::Mutex;
 pub(crate) use self::files::is_own_file;
 pub use self::files::{exists, has_watermark};
 use self::index::Index;
+pub use self::index::Located;
 pub use self::queue::Batcher;
 use self::queue::Queue;
 pub use self::scrub::{Damage, ScrubCursor};
@@ -107,7 +109,7 @@ pub type FindValues = fn(&Bytes) -> Vec<Bytes>;
 pub struct Options {
     /// Size at which a segment is sealed; a single larger batch may exceed it.
     pub segment_bytes: u64,
-    /// Payloads of the newest entries that stay in memory.
+    /// The memory for the newest entries, which are read without the disk.
     pub tail_bytes: usize,
     /// Skip every sync (`--unsafe-no-fsync`).
     pub unsafe_no_fsync: bool,
@@ -197,21 +199,7 @@ impl Look {
 
     /// As [`Wal::read`].
     pub fn read(&self, range: Range<u64>, bytes_max: usize) -> io::Result<Vec<Entry>> {
-        self.index.find(range, bytes_max).into_iter().map(index::Found::load).collect()
-    }
-}
-
-/// Entries that are in memory or at a known position on disk.
-pub struct Located(Vec<index::Found>);
-
-impl Located {
-    /// Returns whether [`Self::load`] needs no disk read.
-    pub fn is_cached(&self) -> bool {
-        self.0.iter().all(|found| matches!(found, index::Found::Here(_)))
-    }
-
-    pub fn load(self) -> io::Result<Vec<Entry>> {
-        self.0.into_iter().map(index::Found::load).collect()
+        self.index.locate(range, bytes_max).load()
     }
 }
 
@@ -352,15 +340,15 @@ impl Wal {
         self.enqueue(vec![record], None, false);
     }
 
-    /// Entries with an index in `range` that are present, in order, as many as fit `bytes_max`
-    /// (at least one). Sees what [`Wal::append`] took in before it is durable.
+    /// Returns the first entries that are present in `range`: at least one, and beyond that at most `bytes_max` of
+    /// payloads. It includes those that [`Wal::append`] has queued.
     pub fn read(&self, range: Range<u64>, bytes_max: usize) -> io::Result<Vec<Entry>> {
         self.locate(range, bytes_max).load()
     }
 
     /// Finds the entries that [`Wal::read`] returns, without reading the disk.
     pub fn locate(&self, range: Range<u64>, bytes_max: usize) -> Located {
-        Located(self.index.lock().find(range, bytes_max))
+        self.index.lock().locate(range, bytes_max)
     }
 
     /// Returns the term and the index of each entry in `range`, without reading the disk.
@@ -368,7 +356,7 @@ impl Wal {
         self.index.lock().positions(range)
     }
 
-    /// Returns the size of the payloads in memory. It exceeds [`Options::tail_bytes`] if the disk falls behind.
+    /// Returns the memory of the cached entries. It exceeds [`Options::tail_bytes`] if the disk falls behind.
     pub fn cached_bytes(&self) -> u64 {
         self.index.lock().cached_bytes as u64
     }
@@ -409,6 +397,7 @@ impl Wal {
     }
 
     /// Returns the last index to purge so that the entries up to `through` take at most `bytes`, if they take more.
+    /// Outside the cache, the sizes of neighboring entries are averaged.
     pub fn last_beyond(&self, through: u64, bytes: u64) -> Option<u64> {
         self.index.lock().last_beyond(through, bytes)
     }

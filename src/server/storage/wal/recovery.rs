@@ -7,6 +7,7 @@ use std::sync::Arc;
 use super::files::{Files, Watermark, files, open_segment};
 use super::index::{Index, Segment};
 use super::segment::{Content, HEADER_BYTES, Header, Place};
+use super::span::Extent;
 use super::{Entry, Error, Record};
 use crate::UnsupportedVersion;
 use crate::fs::{File, Fs};
@@ -145,8 +146,10 @@ impl Reader {
                 Some((Content::End, _)) => return Ok(()),
                 Some((Content::Batch { .. }, taken)) => offset += taken as u64,
                 Some((Content::Record(record), taken)) => {
-                    self.apply(index, &record, Place { sequence: self.sequence, offset })?;
-                    offset += taken as u64;
+                    let extent =
+                        Extent { sequence: self.sequence, start: offset, end: offset + taken as u64 };
+                    self.apply(index, &record, extent)?;
+                    offset = extent.end;
                 }
                 Some((Content::Unknown { kind }, _)) => return Err(self.unknown_record(kind, offset).into()),
                 None => {
@@ -192,9 +195,9 @@ impl Reader {
         self.bytes.get(offset as usize..).unwrap_or_default()
     }
 
-    fn apply(&self, index: &mut Index, record: &Record, place: Place) -> Result<(), Error> {
+    fn apply(&self, index: &mut Index, record: &Record, extent: Extent) -> Result<(), Error> {
         if !has_valid_index(record) {
-            return Err(self.corrupt(place.offset, "the log index is out of range"));
+            return Err(self.corrupt(extent.start, "the log index is out of range"));
         }
         if let Record::Entry(entry) = record {
             if index.purged_through().is_some_and(|through| entry.index <= through) {
@@ -204,15 +207,13 @@ impl Reader {
                 && entry.index != last + 1
             {
                 let what = format!("entry {} follows entry {last}", entry.index);
-                return Err(self.corrupt(place.offset, &what));
+                return Err(self.corrupt(extent.start, &what));
             }
         }
-        index.note(record);
+        index.note_stored(record, extent);
         if let Record::Entry(entry) = record {
-            index.set_place(entry.index, entry.term, place);
             let newest = index.segments.back_mut().expect("this segment");
             newest.greatest = newest.greatest.max(Some(entry.index));
-            index.trim_payloads();
         }
         Ok(())
     }

@@ -12,7 +12,8 @@ use super::Record;
 use super::files::files;
 use super::index::{Index, Segment};
 use super::recovery::{Reader, has_valid_index};
-use super::segment::{Content, HEADER_BYTES, Header, Place};
+use super::segment::{Content, HEADER_BYTES, Header};
+use super::span::Extent;
 use crate::fs::{File, Fs};
 
 /// Nothing in the folder changes. In the order in which they were written, and at last one without entries. Each
@@ -54,8 +55,10 @@ impl Pieces {
                 }
                 Some((Content::Batch { .. }, taken)) => offset += taken as u64,
                 Some((Content::Record(record), taken)) => {
-                    self.take(&record, Place { sequence: header.sequence, offset });
-                    offset += taken as u64;
+                    let extent =
+                        Extent { sequence: header.sequence, start: offset, end: offset + taken as u64 };
+                    self.take(&record, extent);
+                    offset = extent.end;
                 }
                 // The log's own end.
                 None if reader.judge_hole(header, offset).is_ok() => return Ok(()),
@@ -68,7 +71,7 @@ impl Pieces {
         }
     }
 
-    fn take(&mut self, record: &Record, place: Place) {
+    fn take(&mut self, record: &Record, extent: Extent) {
         match record {
             Record::Purged { .. } => return,
             _ if !has_valid_index(record) => return self.part(),
@@ -85,11 +88,7 @@ impl Pieces {
             let cut = Record::TruncateAfter(entry.index.checked_sub(1));
             self.ended.iter_mut().for_each(|piece| piece.note(&cut));
         }
-        self.last.note(record);
-        if let Record::Entry(entry) = record {
-            self.last.set_place(entry.index, entry.term, place);
-            self.last.trim_payloads();
-        }
+        self.last.note_stored(record, extent);
     }
 
     /// What comes next does not go on from what came before.

@@ -176,6 +176,16 @@ impl Header {
         (RECORD_HEAD_BYTES as u64 + u64::from(u32::from_le_bytes(*head))).next_multiple_of(8)
     }
 
+    /// Returns the term and the index of the record at the start of `bytes`, if it is an entry. They are not verified.
+    pub(super) fn peek_entry(bytes: &[u8]) -> Option<(u64, u64)> {
+        let (head, mut payload) = bytes.split_at_checked(RECORD_HEAD_BYTES)?;
+        if head[4] != Kind::Entry as u8 && head[4] != Kind::PackedEntry as u8 {
+            return None;
+        }
+        let index = payload.try_get_u64_le().ok()?;
+        Some((payload.try_get_u64_le().ok()?, index))
+    }
+
     /// How far the log was durable before the batch that begins at `offset`; `None` where none begins.
     /// Looks at the kind first: this is asked at every eighth byte behind a hole.
     pub(super) fn decode_batch(self, bytes: &[u8], offset: u64) -> Option<Place> {
@@ -189,8 +199,8 @@ impl Header {
     }
 }
 
-/// Bytes that an entry's record takes at most, for sizing reads.
-pub(super) fn entry_record_bytes(payload_bytes: usize) -> usize {
+/// Bytes that an entry's record takes at most.
+fn entry_record_bytes(payload_bytes: usize) -> usize {
     (RECORD_HEAD_BYTES + 16 + payload_bytes).next_multiple_of(8)
 }
 

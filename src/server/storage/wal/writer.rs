@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use super::files::{NEW_SUFFIX, OLD_SUFFIX, SPARE_SUFFIX, SUFFIX, Watermark, path_of, unless_missing};
 use super::index::{Index, Segment};
 use super::segment::{Header, Place};
+use super::span::Extent;
 use super::{Options, Record};
 use crate::fs::{File, Fs};
 use crate::{Ballast, compression};
@@ -220,20 +221,21 @@ impl Writer {
         let base = current.offset;
         let mut batch =
             Vec::with_capacity(jobs.iter().map(Job::size_bytes).sum::<usize>() + BATCH_HEAD_BYTES);
-        let (mut places, mut saved_bytes) = (Vec::new(), 0);
+        let (mut extents, mut saved_bytes) = (Vec::new(), 0);
         header.push_batch(&mut batch, base, self.durable);
         for record in jobs.iter().flat_map(|job| &job.records) {
             let Record::Entry(entry) = record else {
                 header.push_record(&mut batch, base, record);
                 continue;
             };
-            let place = Place { sequence: header.sequence, offset: base + batch.len() as u64 };
-            places.push((entry.index, entry.term, place));
+            let start = base + batch.len() as u64;
             current.segment.greatest = current.segment.greatest.max(Some(entry.index));
             let values = find_values.map(|find| find(&entry.payload)).unwrap_or_default();
             let packed = compression::pack(&entry.payload, values.iter().map(|value| &value[..]));
             saved_bytes += packed.as_ref().map_or(0, |packed| entry.payload.len() - packed.len()) as u64;
             header.push_entry(&mut batch, base, entry, packed.as_deref());
+            let extent = Extent { sequence: header.sequence, start, end: base + batch.len() as u64 };
+            extents.push((entry.index, entry.term, extent));
         }
         let took = self.append(&batch, self.ahead_bytes_max())?;
         self.current.as_mut().expect("a segment is open").saved_bytes += saved_bytes;
@@ -246,7 +248,7 @@ impl Writer {
         if purged || jobs.iter().any(|job| job.done.is_some()) {
             self.sync()?;
         }
-        self.settle(places, purged)
+        self.settle(extents, purged)
     }
 
     /// Appends to the open segment. Returns the duration of the write.
@@ -359,17 +361,17 @@ impl Writer {
     }
 
     /// Tells memory where the entries lie, and lets go of what is purged.
-    fn settle(&mut self, places: Vec<(u64, u64, Place)>, purged: bool) -> io::Result<()> {
+    fn settle(&mut self, extents: Vec<(u64, u64, Extent)>, purged: bool) -> io::Result<()> {
         let index = Arc::clone(&self.index);
         let mut index = index.lock();
-        for (entry, term, place) in places {
-            index.set_place(entry, term, place);
+        for (entry, term, extent) in extents {
+            index.set_extent(entry, term, extent);
         }
         if let (Some(newest), Some(current)) = (index.segments.back_mut(), &self.current) {
             newest.greatest = current.segment.greatest;
             index.written = Place { sequence: current.segment.header.sequence, offset: current.offset };
         }
-        index.trim_payloads();
+        index.trim_tail();
         let mut gone = Vec::new();
         if purged {
             // Only from the front: a truncation in a later segment voids entries of earlier ones,

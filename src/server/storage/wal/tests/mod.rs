@@ -2,6 +2,7 @@
 //! appended in that order, and damage below a durable position is never taken for a torn tail.
 
 mod damage;
+mod index;
 
 use std::io;
 use std::path::Path;
@@ -14,7 +15,6 @@ use bytes::Bytes;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use super::index::{Found, Index, Segment};
 use super::segment::{Content, HEADER_BYTES, Header, Place};
 use super::{Entry, Error, Look, OnWrite, Options, Record, Recovered, Wal};
 use crate::fs::Fs;
@@ -723,44 +723,6 @@ fn a_record_passes_only_whole_in_its_place_and_under_its_salt() {
         let passes = header.decode_record(&damaged, 64);
         assert!(passes.is_none() || passes == whole, "bit {bit} may be damaged: {passes:?}");
     }
-}
-
-#[test]
-fn memory_keeps_a_payload_until_its_own_place_is_known() {
-    let place = |offset| Place { sequence: 1, offset };
-    let mut index = Index::default();
-    index.segments.push_back(segment_in_memory());
-    index.note(&entry(3, 1));
-    index.note(&Record::TruncateAfter(None));
-    index.note(&entry(3, 2));
-    // The place of the entry that was voided meanwhile.
-    index.set_place(3, 1, place(64));
-    index.set_tail_bytes_max(0);
-    index.trim_payloads();
-    assert!(matches!(index.find(3..4, 0)[..], [Found::Here(_)]));
-    index.set_place(3, 2, place(128));
-    index.trim_payloads();
-    assert!(matches!(index.find(3..4, 0)[..], [Found::There { place: Place { offset: 128, .. }, .. }]));
-}
-
-#[test]
-fn a_read_at_the_place_of_another_entry_fails() {
-    let segment = segment_in_memory();
-    let mut bytes = Vec::new();
-    segment.header.push_record(&mut bytes, 64, &entry(0, 1));
-    segment.file.write_at(&bytes, 64).unwrap();
-    let there = |index, term| {
-        let (segment, place) = (segment.clone(), Place { sequence: 1, offset: 64 });
-        Found::There { index, term, payload_bytes: 0, place, segment }.load()
-    };
-    assert_eq!(there(0, 1).unwrap().term, 1);
-    assert!(there(0, 2).is_err());
-    assert!(there(1, 1).is_err());
-}
-
-fn segment_in_memory() -> Segment {
-    let file = Forgetful::default().create(Path::new("/segment")).unwrap();
-    Segment { header: Header { sequence: 1, salt: 9 }, file, greatest: None }
 }
 
 #[test]
