@@ -23,6 +23,8 @@ use crate::{Ballast, compression};
 /// segment's size, within these limits.
 const AHEAD_BYTES_MAX: u64 = 4 << 20;
 const AHEAD_BYTES_MIN: u64 = 64 << 10;
+/// The unit in which the kernel reads the rest of a partly written block.
+const PAGE_BYTES: u64 = 4 << 10;
 /// Purged segments that are kept for reuse, because a new one must first be filled with zeros. The larger number is what
 /// one checkpoint purges. It applies while the volume has free space for `AMPLE_SEGMENTS` more.
 const SPARES_MAX: usize = 8;
@@ -219,8 +221,8 @@ impl Writer {
         let current = self.current.as_mut().expect("a segment is open");
         let header = current.segment.header;
         let base = current.offset;
-        let mut batch =
-            Vec::with_capacity(jobs.iter().map(Job::size_bytes).sum::<usize>() + BATCH_HEAD_BYTES);
+        let records_bytes: usize = jobs.iter().map(Job::size_bytes).sum();
+        let mut batch = Vec::with_capacity(BATCH_HEAD_BYTES + records_bytes + PAGE_BYTES as usize);
         let (mut extents, mut saved_bytes) = (Vec::new(), 0);
         header.push_batch(&mut batch, base, self.durable);
         for record in jobs.iter().flat_map(|job| &job.records) {
@@ -237,7 +239,7 @@ impl Writer {
             let extent = Extent { sequence: header.sequence, start, end: base + batch.len() as u64 };
             extents.push((entry.index, entry.term, extent));
         }
-        let took = self.append(&batch, self.ahead_bytes_max())?;
+        let took = self.append(&mut batch, self.ahead_bytes_max())?;
         self.current.as_mut().expect("a segment is open").saved_bytes += saved_bytes;
         if let Some(on_write) = &self.options.on_write {
             on_write(batch.len() as u64, took);
@@ -252,13 +254,13 @@ impl Writer {
     }
 
     /// Appends to the open segment. Returns the duration of the write.
-    fn append(&mut self, data: &[u8], ahead_bytes: u64) -> io::Result<Duration> {
+    fn append(&mut self, data: &mut Vec<u8>, ahead_bytes: u64) -> io::Result<Duration> {
         self.retry_if_full(ahead_bytes, |writer, ahead_bytes| {
             let current = writer.current.as_mut().expect("a segment is open");
             let end = current.offset + data.len() as u64;
             current.fill(end, ahead_bytes)?;
             let start = Instant::now();
-            current.segment.file.write_at(data, current.offset)?;
+            current.write_padded(data, current.offset)?;
             current.offset = end;
             Ok(start.elapsed())
         })
@@ -430,7 +432,7 @@ impl Writer {
             let mut end = Vec::new();
             header.push_batch(&mut end, current.offset, self.durable);
             header.push_end(&mut end, current.offset);
-            self.append(&end, 1)?;
+            self.append(&mut end, 1)?;
             self.sync()?;
             self.current.as_mut().expect("a segment is open").is_ended = true;
         }
@@ -459,7 +461,7 @@ impl Writer {
         };
         self.retry_if_full(self.ahead_bytes_max(), |_, ahead_bytes| {
             current.fill(current.offset, ahead_bytes)?;
-            segment.file.write_at(&start, 0)
+            current.write_padded(&mut start, 0)
         })?;
         segment.file.sync_data()?;
         self.fs.rename(&unnamed, &path)?;
@@ -492,6 +494,19 @@ impl Current {
     /// Counts the plain size, because a restart decompresses whole segments, including their purged entries.
     fn is_full(&self, options: &Options) -> bool {
         self.is_ended || self.offset + self.saved_bytes >= options.segment_bytes
+    }
+
+    /// Writes `data`, which it leaves unchanged. If the write enters a new page, it fills that page with zeros. The kernel
+    /// would otherwise first read the rest of the page from the disk, because a reused file has often left the page cache.
+    fn write_padded(&self, data: &mut Vec<u8>, offset: u64) -> io::Result<()> {
+        let len = data.len();
+        let end = offset + len as u64;
+        if offset.next_multiple_of(PAGE_BYTES) < end {
+            data.resize((end.next_multiple_of(PAGE_BYTES).min(self.filled) - offset) as usize, 0);
+        }
+        let result = self.segment.file.write_at(data, offset);
+        data.truncate(len);
+        result
     }
 
     /// Gives the file blocks up to `end` and some way beyond.

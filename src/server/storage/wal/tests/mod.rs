@@ -101,6 +101,25 @@ fn purged_segments_are_used_again_and_nothing_old_shines_through() {
     assert_eq!(indexes(&wal), [(995, 1), (996, 1), (997, 1), (998, 1), (999, 1)]);
 }
 
+/// The kernel would have to read whatever remained of the page's earlier contents.
+#[test]
+fn an_append_to_a_reused_file_overwrites_the_rest_of_its_page() {
+    let disk = Forgetful::default();
+    let spare = disk.create(&Path::new(FOLDER).join("0000000000000000.spare")).unwrap();
+    spare.write_at(&vec![0xff; 30_000], 0).unwrap();
+    let (wal, _) = Wal::open_on(Arc::new(disk.clone()), Path::new(FOLDER), Options::default()).unwrap();
+    let file = disk.open(&Path::new(FOLDER).join(file_name(1))).unwrap();
+    for index in 0..28 {
+        write(&wal, vec![Record::Entry(Entry { index, term: 1, payload: vec![1; 1000].into() })]);
+        let end = wal.index.lock().written.offset;
+        let mut rest = vec![0; (end.next_multiple_of(4096) - end) as usize];
+        file.read_at(&mut rest, end).unwrap();
+        assert!(rest.iter().all(|byte| *byte == 0), "after entry {index}");
+    }
+    assert_eq!(file.size_bytes().unwrap(), 30_000, "the padding must not grow the file");
+    assert_eq!(indexes(&open(&disk.copy_synced()).unwrap().0).len(), 28);
+}
+
 #[test]
 fn more_purged_segments_are_kept_while_the_volume_has_ample_space() {
     let disk = Forgetful::default();
