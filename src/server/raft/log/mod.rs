@@ -7,6 +7,7 @@
 pub(crate) mod builds;
 pub(crate) mod checkpoint;
 pub(crate) mod disk_reads;
+mod placeholders;
 pub(crate) mod reclaim;
 pub(crate) mod replay;
 pub(crate) mod retention;

@@ -38,6 +38,7 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::checkpoint::{self, Builder, Progress, Snapshot, SnapshotData};
+use super::placeholders::is_placeholder;
 use super::store::{LogStore, PayloadReader};
 use crate::codec;
 use crate::error::Error;
@@ -513,6 +514,15 @@ impl StateMachine {
         }
     }
 
+    /// Counts an applied entry, and lets other tasks run after every [`YIELD_ENTRIES`].
+    async fn yield_if_due(&mut self, count: &mut usize) {
+        *count += 1;
+        if count.is_multiple_of(YIELD_ENTRIES) {
+            self.end_batch();
+            yield_now().await;
+        }
+    }
+
     fn end_batch(&mut self) {
         self.follow_feature_level();
         self.context.applied.advance(client_index(self.last));
@@ -633,18 +643,24 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         S: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + Send,
     {
         let mut count = 0;
+        let mut after_placeholder = None;
         while let Some(item) = entries.next().await {
             let (entry, responder) = item?;
+            if is_placeholder(&entry) {
+                // The entries between two placeholders are applied too.
+                let end = entry.log_id.index;
+                for index in after_placeholder.replace(end + 1).unwrap_or(end)..end {
+                    let omitted = self.payloads.read(index, end).await?;
+                    self.apply_entry(omitted).await?;
+                    self.yield_if_due(&mut count).await;
+                }
+            }
             let entry = self.payloads.load(entry, entries.size_hint().0).await?;
             self.apply_entry(entry).await?;
             if let Some(responder) = responder {
                 responder.send(());
             }
-            count += 1;
-            if count % YIELD_ENTRIES == 0 {
-                self.end_batch();
-                yield_now().await;
-            }
+            self.yield_if_due(&mut count).await;
         }
         self.end_batch();
         Ok(())

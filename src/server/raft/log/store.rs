@@ -8,6 +8,7 @@ use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::Stream;
@@ -23,6 +24,7 @@ use tokio::sync::oneshot;
 use tokio::time::sleep;
 
 use super::disk_reads::DiskReads;
+use super::placeholders::{self, is_placeholder, placeholder};
 use super::sync_gate::SyncGate;
 use crate::codec;
 use crate::host::Host;
@@ -31,7 +33,7 @@ use crate::node::incarnations::Incarnations;
 use crate::node::levels::LevelStore;
 use crate::node::vote::LatestVote;
 use crate::node::vote_floor::VoteFloor;
-use crate::types::{Entry, LogId, Payload, Proposal, TypeConfig, Vote};
+use crate::types::{Entry, LogId, Payload, TypeConfig, Vote};
 
 /// One entry and a commit hint. Larger batches occur only under load.
 const INLINE_SYNC_RECORDS_MAX: usize = 2;
@@ -60,6 +62,8 @@ pub(crate) struct LogStore {
     pub sync_gate: SyncGate,
     pub disk_reads: DiskReads,
     purged: Option<LogId>,
+    /// The entries before this index were in the log when the process started.
+    recovered_end: Arc<AtomicU64>,
     /// The stored level for which the WAL's compression was last chosen.
     compression_level: FeatureLevel,
 }
@@ -176,6 +180,7 @@ impl LogStore {
             election_timer: ElectionTimer::default(),
             committed: position(&recovered.committed)?,
             purged,
+            recovered_end: Arc::new(recovered.last.map_or(0, |last| last + 1).into()),
             compression_level: FeatureLevel::BASE,
         })
     }
@@ -218,11 +223,6 @@ impl LogStore {
     }
 }
 
-/// Stands for a payload that is still in the log. No real proposal is empty.
-fn placeholder() -> Payload {
-    Payload::Normal(Proposal(bytes::Bytes::new()))
-}
-
 /// Replaces placeholders with their entries, which it reads one chunk at a time.
 pub(crate) struct PayloadReader {
     log: LogStore,
@@ -234,17 +234,26 @@ impl PayloadReader {
         Self { log, chunk: Default::default() }
     }
 
-    /// `following` is the number of entries that will be applied right after this one.
+    /// Replaces a placeholder. `following` is the number of entries that will be applied right after this one.
     pub(super) async fn load(&mut self, entry: Entry, following: usize) -> io::Result<Entry> {
-        if !matches!(&entry.payload, Payload::Normal(proposal) if proposal.0.is_empty()) {
+        if !is_placeholder(&entry) {
             return Ok(entry);
         }
         let id = entry.log_id;
-        if self.chunk.as_slice().first().is_none_or(|next| next.log_id != id) {
-            self.chunk = self.log.read(id.index, id.index + 1 + following as u64).await?.into_iter();
+        let loaded = self.read(id.index, id.index + 1 + following as u64).await?;
+        if loaded.log_id != id {
+            return Err(io::Error::other(format!("the committed entry {id} is not in the log")));
         }
-        let loaded = self.chunk.next().filter(|loaded| loaded.log_id == id);
-        loaded.ok_or_else(|| io::Error::other(format!("the committed entry {id} is not in the log")))
+        Ok(loaded)
+    }
+
+    /// Returns the entry at `index`. It may read ahead up to `end`, so those entries must be committed too.
+    pub(super) async fn read(&mut self, index: u64, end: u64) -> io::Result<Entry> {
+        if self.chunk.as_slice().first().is_none_or(|next| next.log_id.index != index) {
+            self.chunk = self.log.read(index, end).await?.into_iter();
+        }
+        let loaded = self.chunk.next().filter(|loaded| loaded.log_id.index == index);
+        loaded.ok_or_else(|| io::Error::other(format!("the committed entry {index} is not in the log")))
     }
 }
 
@@ -273,6 +282,8 @@ fn bounds(range: &impl RangeBounds<u64>) -> (u64, u64) {
 }
 
 impl RaftLogReader<TypeConfig> for LogStore {
+    /// openraft calls this at its start to find terms and memberships, with 64 entries at a time. That many large
+    /// proposals could exceed the memory limit, so it gets their placeholders.
     async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + Send>(
         &mut self,
         range: RB,
@@ -283,7 +294,10 @@ impl RaftLogReader<TypeConfig> for LogStore {
             let chunk = self.read(start, end).await?;
             let Some(last) = chunk.last() else { break };
             start = last.log_id.index + 1;
-            entries.extend(chunk);
+            entries.extend(chunk.into_iter().map(|entry| match entry.payload {
+                Payload::Normal(_) => placeholder(entry.log_id),
+                _ => entry,
+            }));
         }
         Ok(entries)
     }
@@ -294,10 +308,11 @@ impl RaftLogReader<TypeConfig> for LogStore {
         RB: RangeBounds<u64> + Clone + Debug + Send,
     {
         let (start, end) = bounds(&range);
-        let positions = self.wal.positions(start..end).into_iter();
-        stream::iter(
-            positions.map(|(term, index)| Ok(Entry::new(codec::position(term, index), placeholder()))),
-        )
+        stream::iter(placeholders::for_range(
+            &self.wal,
+            start..end,
+            self.recovered_end.load(Ordering::Relaxed),
+        ))
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
@@ -397,6 +412,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
         self.votes.incarnations.truncate_after(last.map(|last| last.index));
+        self.recovered_end.fetch_min(last.map_or(0, |last| last.index + 1), Ordering::Relaxed);
         // Wait for the sync. A snapshot that is installed next may be on another disk, and could become durable first.
         write(&self.wal, vec![Record::TruncateAfter(last.map(|last| last.index))]).await
     }

@@ -9,15 +9,19 @@ use bytes::BytesMut;
 use futures::{FutureExt, StreamExt, stream};
 use kvorum_storage::wal::Wal;
 use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use super::commit_pace::CommitPace;
 use super::divergence;
 use crate::log::store::VoteStore;
 use crate::log::{Raft, RaftExt};
 use crate::node::election_timer::{ElectionTimer, LeaderContact};
 use crate::node::exit::ExitSignals;
 use crate::node::status::StatusCell;
+use crate::pending::applied::AppliedIndex;
 use crate::transport::frame::{FrameReader, FrameWriter};
 use crate::transport::message::{NO_RESPONSE, Reply, Request};
 use crate::transport::placement;
@@ -32,11 +36,14 @@ pub(crate) struct Follower {
     pub election_timer: ElectionTimer,
     pub exit: Arc<ExitSignals>,
     pub stop: CancellationToken,
+    pub applied: Arc<AppliedIndex>,
+    pub commit_pace: Mutex<CommitPace>,
 }
 
 impl Follower {
-    /// Records contact with the leader, and returns whether the append or heartbeat may go to openraft.
-    fn admit(&self, request: &AppendEntriesRequest<TypeConfig>) -> bool {
+    /// Records contact with the leader, and returns whether the append or heartbeat may go to openraft. It may lower
+    /// the request's commit index.
+    fn admit(&self, request: &mut AppendEntriesRequest<TypeConfig>) -> bool {
         if self.find_rival(&request.vote).is_some() {
             return false;
         }
@@ -47,6 +54,12 @@ impl Follower {
         self.leader_contact.record();
         self.election_timer.reset();
         self.votes.floor.raise(request.leader_commit);
+        request.leader_commit = self.commit_pace.lock().limit(
+            request.vote,
+            request.leader_commit,
+            self.applied.index(),
+            Instant::now,
+        );
         !divergence::detect(&self.raft, &self.exit, request)
     }
 
@@ -87,14 +100,14 @@ impl Follower {
             stream::unfold((reader, ids, Arc::clone(self)), |(mut reader, ids, follower)| async move {
                 let frame = reader.next().await.ok()?;
                 ids.send(frame.id).ok()?;
-                let request = match Request::get(frame) {
+                let mut request = match Request::get(frame) {
                     // openraft reads this stream in its own task, and logs an error for an append after shutdown.
                     _ if follower.stop.is_cancelled() => return None,
-                    Ok(Request::Append(request)) if follower.admit(&request) => request,
+                    Ok(Request::Append(request)) => request,
                     // The connection closes after the outstanding responses have been sent.
                     Ok(_) | Err(_) => return None,
                 };
-                Some((request, (reader, ids, follower)))
+                follower.admit(&mut request).then_some((request, (reader, ids, follower)))
             });
         let responses = self.raft.stream_append(requests);
         let awaited = responses.filter(move |_| ready(next_id.try_recv() != Ok(NO_RESPONSE)));
@@ -122,12 +135,12 @@ impl Follower {
     /// Responds to a heartbeat. Returns `None` if Raft has stopped or the log has diverged.
     pub(crate) async fn serve_heartbeat(
         &self,
-        request: AppendEntriesRequest<TypeConfig>,
+        mut request: AppendEntriesRequest<TypeConfig>,
     ) -> Option<AppendResult<TypeConfig>> {
         if let Some(earlier) = self.find_rival(&request.vote) {
             return self.refuse_rival(&request.vote, earlier);
         }
-        if !self.admit(&request) {
+        if !self.admit(&mut request) {
             return None;
         }
         let prev = request.prev_log_id;

@@ -5,6 +5,7 @@
 
 pub(crate) mod append;
 mod commit_notice;
+pub(crate) mod commit_pace;
 mod divergence;
 pub(crate) mod follower;
 pub(crate) mod lag;

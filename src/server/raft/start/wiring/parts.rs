@@ -277,6 +277,8 @@ impl Builder {
             election_timer: self.election_timer.clone(),
             exit: self.exit.clone(),
             stop: self.tasks.stop.clone(),
+            applied: self.applied.clone(),
+            commit_pace: Default::default(),
         });
         let control = ControlService {
             limiter: admission.limiter.clone(),
