@@ -12,6 +12,7 @@ mod cgroup;
 mod large_store;
 mod mix;
 mod requests;
+mod small_voter;
 
 use std::time::Duration;
 
