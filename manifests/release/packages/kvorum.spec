@@ -20,8 +20,9 @@ Kvorum serves etcd's v3 API and takes etcd's flags. This package has the server 
 %install
 cd %{_sourcedir}
 install -D -m 755 -t %{buildroot}/usr/bin kvorum kvorumctl
-install -D -m 644 -t %{buildroot}/usr/lib/systemd/system kvorum.service
+install -D -m 644 -t %{buildroot}/usr/lib/systemd/system kvorum.service kvorum-archive.service kvorum-backup.service kvorum-backup.timer
 install -D -m 644 kvorum.env %{buildroot}/etc/default/kvorum
+install -D -m 600 kvorum-backup.env %{buildroot}/etc/default/kvorum-backup
 install -D -m 644 -t %{buildroot}/usr/share/doc/kvorum install-on-hosts.md LICENSE
 
 %post -f %{_sourcedir}/after-install.sh
@@ -32,5 +33,9 @@ install -D -m 644 -t %{buildroot}/usr/share/doc/kvorum install-on-hosts.md LICEN
 /usr/bin/kvorum
 /usr/bin/kvorumctl
 /usr/lib/systemd/system/kvorum.service
+/usr/lib/systemd/system/kvorum-archive.service
+/usr/lib/systemd/system/kvorum-backup.service
+/usr/lib/systemd/system/kvorum-backup.timer
 %config(noreplace) /etc/default/kvorum
+%config(noreplace) /etc/default/kvorum-backup
 %doc /usr/share/doc/kvorum
