@@ -16,6 +16,7 @@ use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 use crate::range_request;
 
 const LEVEL_3: &str = "--kvorum-max-feature-level=3";
+const STRICT: &str = "--kvorum-strict-peer-urls";
 const LIMIT: Duration = Duration::from_secs(180);
 
 /// Returns a cluster whose member 0 is stopped, and a copy of that member at another address.
@@ -95,8 +96,17 @@ fn below_level_4_a_moved_member_returns_until_its_registered_address_responds() 
 
 #[test]
 fn strict_mode_admits_another_address_only_after_a_member_update() {
-    kvorum_test(LIMIT, async |ctx| {
-        let (cluster, mut moved) = cluster_and_copy(ctx, &["--kvorum-strict-peer-urls"]).await;
+    move_in_strict_mode(&[STRICT]);
+}
+
+#[test]
+fn below_level_4_strict_mode_also_needs_a_member_update() {
+    move_in_strict_mode(&[STRICT, LEVEL_3]);
+}
+
+fn move_in_strict_mode(flags: &'static [&'static str]) {
+    kvorum_test(LIMIT, async move |ctx| {
+        let (cluster, mut moved) = cluster_and_copy(ctx, flags).await;
         moved.start();
         until("the refusal", WAIT_TIMEOUT, async || {
             holds(moved.log_text().contains(&format!("--peer-urls={}`", moved.peer_url)), "not logged")

@@ -7,10 +7,13 @@ use std::time::{Duration, Instant};
 
 use hickory_server::proto::op::Message;
 use hickory_server::proto::rr::RecordType;
-use kvorum::client::Names;
+use kvorum::client::{Names, Role};
+use kvorum_core::flags::HostUrl;
 use kvorum_testkit::address::{Address, PEER_PORT};
+use kvorum_testkit::call::add_member;
 use kvorum_testkit::cluster::{Cluster, ClusterConfig};
 use kvorum_testkit::context::{TestContext, kvorum_test};
+use kvorum_testkit::load::put;
 use kvorum_testkit::member::Member;
 use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 use tokio::net::UdpSocket;
@@ -96,6 +99,42 @@ fn a_cluster_starts_with_slow_dns() {
 fn a_cluster_starts_if_aaaa_queries_are_dropped() {
     kvorum_test(LIMIT, async |ctx| {
         bootstrap_and_restart(ctx, |kind| (kind != RecordType::AAAA).then_some(Duration::ZERO)).await;
+    });
+}
+
+#[test]
+fn strict_members_may_advertise_names_for_their_listed_addresses() {
+    kvorum_test(LIMIT, async |ctx| {
+        let dns = Dns::start().await;
+        let flags = vec![format!("--kvorum-name-servers={}", dns.at), "--kvorum-strict-peer-urls".to_owned()];
+        let mut cluster = Cluster::prepare(ctx, ClusterConfig { flags, ..ClusterConfig::default() });
+        let advertise_name = async |member: &mut Member| {
+            let host = format!("{}.cluster.test", member.name);
+            let listed = HostUrl::parse(&member.peer_url).unwrap();
+            dns.load(&format!("{host}. 0 IN A {}", listed.host())).await;
+            member.flags.push(format!("--initial-advertise-peer-urls=http://{host}:{PEER_PORT}"));
+        };
+        for member in &mut cluster.members {
+            advertise_name(member).await;
+        }
+        cluster.start().await;
+        cluster.move_leader_to(0).await;
+        cluster.move_leader_to(1).await;
+
+        let joining = cluster.prepare_joining();
+        advertise_name(joining).await;
+        let url = joining.peer_url.clone();
+        add_member(&cluster.client(), &url, Role::Voter).await;
+        cluster.start().await;
+        for member in &cluster.members {
+            put(member.client(), &member.name, "value").await;
+            let log = member.log_text();
+            assert!(!log.contains("the member list does not have this member"), "{log}");
+        }
+
+        cluster.members.iter_mut().for_each(Member::kill);
+        cluster.start().await;
+        cluster.assert_equal_stores().await;
     });
 }
 

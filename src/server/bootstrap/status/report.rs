@@ -85,7 +85,12 @@ pub(crate) fn running(
         return MemberState { reason: standing.old_peers.clone().unwrap_or_default(), ..report };
     }
     let voters = members.iter().filter(|member| !member.is_learner).count();
-    let reason = format!("no leader: {} of {voters} voters are needed", voters / 2 + 1);
+    let reason = match voters {
+        0 => "no leader: this member has not received the member list yet. Check that the other members are \
+              running, and read their logs"
+            .to_owned(),
+        _ => format!("no leader: {} of {voters} voters are needed", voters / 2 + 1),
+    };
     // Any other advice needs a quorum, which the refused peers would be part of.
     let blocked = standing.old_peers.clone().or_else(|| standing.blocked.clone());
     let reason = blocked.clone().unwrap_or(reason);
@@ -134,6 +139,15 @@ mod tests {
             report.summary(),
             "no leader: 2 of 3 voters are needed: b at http://h2:2380: in state safe: the disk was lost; \
              c at http://h3:2380: no response: connection refused"
+        );
+    }
+
+    #[test]
+    fn a_member_without_a_member_list_counts_no_voters() {
+        let report = running(&MemberStatus::default(), &[], &BTreeMap::new());
+        assert!(
+            report.reason.starts_with("no leader: this member has not received the member list"),
+            "{report:?}"
         );
     }
 

@@ -163,7 +163,7 @@ impl Acceptor {
         found.has_incarnations = self.state.feature_level() >= INCARNATION_FEATURE_LEVEL;
         let Some(peer) = self.peers.get(hello.from) else {
             // A member that is joining cannot probe yet, and has no vote.
-            found.is_away &= !found.needs_probe(hello);
+            found.is_away &= !found.may_skip_probe(hello);
             return Ok(());
         };
         let is_suspect = found.is_away && (peer.is_linked_to_other_than(id) || peer.is_copy(id));

@@ -16,7 +16,8 @@
 //!    voter's log, the voter has diverged instead.
 //! 7. An admitted directory may be too old to know which directories of the *other* members are superseded. So its process
 //!    learns their numbers with its admission, and the directory gets its home only once it has applied that entry.
-//! 8. With strict peer URLs, no process is admitted while it is away.
+//! 8. With strict peer URLs, no process is admitted while it is away. One that advertises another spelling of its
+//!    registered URL counts once the acceptor's probe has found it there, also at its first start.
 //!
 //! An older copy at its home is a rolled-back volume. As in any Raft cluster, a majority of those loses writes.
 //!
@@ -30,7 +31,7 @@ use std::num::NonZeroU64;
 use kvorum_state::apply::{INCARNATION_FEATURE_LEVEL, Incarnation};
 
 use super::address::Location;
-use super::message::{Basis, Hello, Welcome};
+use super::message::{Basis, Hello, Link, Welcome};
 use super::move_message::{MoveReply, MoveRequest};
 use crate::codec::Home;
 use crate::types::{RaftTerm, Vote};
@@ -160,7 +161,20 @@ pub(super) struct Sighting {
 impl Sighting {
     /// Returns whether the acceptor must look for the dialer at its registered URL.
     pub(super) fn needs_probe(self, hello: &Hello) -> bool {
-        self.is_away && hello.claims.basis == Basis::Found && (hello.counts() || self.is_strict)
+        let may_be_there = match hello.claims.basis {
+            Basis::Found => hello.counts() || self.is_strict,
+            // At its first start, a process has no member list, so it opens its links without looking for itself.
+            Basis::Listed => self.is_strict && hello.link != Link::Move,
+            Basis::Admitted => false,
+        };
+        self.is_away && may_be_there
+    }
+
+    /// Returns whether an acceptor that cannot probe yet may assume that the dialer is at its registered URL. Below
+    /// the feature level of incarnations, a copy opens its links wherever it starts.
+    pub(super) fn may_skip_probe(self, hello: &Hello) -> bool {
+        self.needs_probe(hello)
+            && (hello.claims.basis == Basis::Found || hello.levels.stored >= INCARNATION_FEATURE_LEVEL)
     }
 
     pub(super) fn find_refusal(self, hello: &Hello) -> Option<Welcome> {

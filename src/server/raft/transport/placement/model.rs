@@ -10,7 +10,7 @@ use kvorum_core::types::MemberId;
 
 use super::*;
 use crate::transport::address::Process;
-use crate::transport::message::{Claims, Link};
+use crate::transport::message::Claims;
 
 const MEMBERS: usize = 3;
 const ADMISSIONS_MAX: u64 = 2;
