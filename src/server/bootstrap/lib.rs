@@ -42,6 +42,7 @@ pub use self::directory::ids;
 pub use self::error::{DiskError, Error};
 pub use self::flags::initial_cluster::InitialCluster;
 pub use self::flags::{BootstrapFlags, ClusterState, Recover, Source, SrvSource};
+pub use self::host::http::CERTIFICATE_REJECTED_HEADER;
 pub use self::members::discovery;
 pub use self::offline::directory::{OfflineDirectory, OfflineError};
 pub use self::status::local_member::ServerHooks;

@@ -35,8 +35,14 @@ const MEANINGS: &[(&str, &str)] = &[
     ),
 ];
 
+/// The start of rustls's message for a connection that just ends. The rest is a link to its manual for programmers.
+const UNEXPECTED_EOF: &str = "peer closed connection without sending TLS close_notify";
+
 /// Prefixes the text of a client's TLS error with its meaning. Returns any other text unchanged.
 pub fn explain(text: &str) -> String {
+    if let Some((context, _)) = text.split_once(UNEXPECTED_EOF) {
+        return format!("{context}the server closed the connection; its log may have the reason");
+    }
     match MEANINGS.iter().find(|(part, _)| text.contains(part)) {
         Some((_, meaning)) if !text.contains(meaning) => format!("{meaning} ({text})"),
         _ => text.to_owned(),
@@ -94,4 +100,31 @@ pub(crate) fn describe_rejection(error: &rustls::Error) -> String {
         other => return format!("tls: {other}"),
     };
     text.to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Read;
+    use std::sync::Arc;
+
+    use rustls::{ClientConfig, ClientConnection, RootCertStore};
+
+    use super::*;
+    use crate::Protocols;
+
+    #[test]
+    fn a_closed_connection_is_explained_without_the_manual_of_rustls() {
+        let config = ClientConfig::builder_with_provider(Protocols::default().provider())
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_root_certificates(RootCertStore::empty())
+            .with_no_client_auth();
+        let mut connection = ClientConnection::new(Arc::new(config), "a".try_into().unwrap()).unwrap();
+        assert_eq!(connection.read_tls(&mut std::io::empty()).unwrap(), 0);
+        let error = connection.reader().read(&mut [0]).unwrap_err();
+        assert_eq!(
+            explain(&format!("a:2379: {error}")),
+            "a:2379: the server closed the connection; its log may have the reason"
+        );
+    }
 }

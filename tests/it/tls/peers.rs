@@ -7,7 +7,7 @@ use kvorum_testkit::cluster::{Cluster, ClusterConfig};
 use kvorum_testkit::context::kvorum_test;
 use kvorum_testkit::load::{Load, put};
 use kvorum_testkit::member::Member;
-use kvorum_testkit::wait::WAIT_TIMEOUT;
+use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 
 use super::{Https, LIMIT, start_member, tls_flags, wait_for_log};
 use crate::certificates::Authority;
@@ -85,6 +85,38 @@ fn peers_bootstrap_over_unix_sockets_and_auto_tls() {
             put(member.client(), &member.name, "value").await;
         }
         cluster.assert_equal_stores().await;
+    });
+}
+
+#[test]
+fn a_member_reports_why_its_peer_rejects_its_certificate() {
+    kvorum_test(LIMIT, async |ctx| {
+        let ca = Authority::new(ctx.dir(), "ca");
+        let mut cluster = Cluster::prepare(ctx, ClusterConfig { members: 2, ..ClusterConfig::default() });
+        let plain = Vec::from_iter(cluster.members.iter().map(|member| member.peer_url.clone()));
+        for member in &mut cluster.members {
+            for url in &plain {
+                let secure = url.replace("http:", "https:");
+                member.flags.iter_mut().for_each(|flag| *flag = flag.replace(url, &secure));
+            }
+            // The members dial from 127.0.0.1, which these certificates lack.
+            let url = kvorum_core::flags::HostUrl::parse(&member.peer_url).unwrap();
+            member.flags.extend(tls_flags("peer-", &ca, &ca.issue(&member.name, &[url.host()])));
+            member.start();
+        }
+        let member = &cluster.members[0];
+        let own = kvorum_core::flags::HostUrl::parse(&member.peer_url).unwrap();
+        let expected = format!(
+            "it rejects this member's certificate, and logs: x509: certificate is valid for {}, not 127.0.0.1; add \
+             the address",
+            own.host()
+        );
+        until("the reason", WAIT_TIMEOUT, async || {
+            let summary = member.state().await?.summary();
+            holds(summary.contains(&expected), summary)
+        })
+        .await;
+        wait_for_log(&cluster.members[1], "rejected connection on peer endpoint").await;
     });
 }
 

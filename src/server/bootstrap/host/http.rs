@@ -17,6 +17,9 @@ use serde::de::DeserializeOwned;
 
 use crate::host::Simulator;
 
+/// Marks the response of a peer port that rejects the caller's certificate. The body has the reason.
+pub const CERTIFICATE_REJECTED_HEADER: &str = "x-kvorum-certificate-rejected";
+
 /// An HTTP client for peer URLs. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct PeerHttp {
@@ -112,6 +115,10 @@ impl PeerHttp {
                 .map_err(|error| error.to_string())?,
         };
         let (head, body) = response.into_parts();
+        if head.headers.contains_key(CERTIFICATE_REJECTED_HEADER) {
+            let reason = String::from_utf8_lossy(&body);
+            return Err(format!("it rejects this member's certificate, and logs: {reason}"));
+        }
         Ok(Response { status: head.status.as_u16(), headers: head.headers, body })
     }
 

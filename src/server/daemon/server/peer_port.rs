@@ -6,6 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
+use http::{Response, StatusCode};
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::TokioIo;
+use kvorum_bootstrap::CERTIFICATE_REJECTED_HEADER;
 use kvorum_raft::{Handle, PREFACE};
 use kvorum_tls::{Protocol, Socket, Stream};
 
@@ -14,6 +19,9 @@ use super::peer_san::SanVerifier;
 use super::port::{Http, Pool, Stage, serve_connection};
 use super::socket::Listener;
 use crate::rpc::refusals::CloseCause;
+
+/// How long a rejected peer has to send its request and read the reason.
+const REJECTION_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// What the peer port serves: HTTP from the first moment (founding needs it), peers once Raft runs.
 #[derive(Clone)]
@@ -75,8 +83,10 @@ impl PeerPort {
         if let Some(verifier) = &self.san_verifier
             && let Some(names) = stream.peer_names()
             && let Some(remote) = stream.socket().remote_address()?
+            && let Err(error) = verifier.verify(names, remote.ip()).await
         {
-            verifier.verify(names, remote.ip()).await?;
+            explain_rejection(stream, error.to_string()).await;
+            return Err(error);
         }
         let is_raft = match &stream {
             Stream::Plain(socket) => has_raft_preface(socket).await,
@@ -84,6 +94,24 @@ impl PeerPort {
         };
         Ok(if is_raft { Accepted::Raft(stream) } else { Accepted::Http(stream) })
     }
+}
+
+/// Responds to one HTTP request with the reason, so that the rejected member can report it. The TLS handshake has
+/// already succeeded, so no alert can carry it. A member without a leader sends such requests to all its peers.
+async fn explain_rejection(stream: Stream, reason: String) {
+    if !stream.has_negotiated(Protocol::Http1) {
+        return;
+    }
+    let respond = service_fn(|_| {
+        let response = Response::builder()
+            .status(StatusCode::FORBIDDEN)
+            .header(CERTIFICATE_REJECTED_HEADER, "true")
+            .body(reason.clone());
+        std::future::ready(response)
+    });
+    let connection = http1::Builder::new().keep_alive(false).serve_connection(TokioIo::new(stream), respond);
+    // The caller logs the rejection, whether or not the peer has read it.
+    let _ = tokio::time::timeout(REJECTION_TIMEOUT, connection).await;
 }
 
 /// Waits for enough bytes to decide, and consumes none.

@@ -118,7 +118,11 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         if self.buffer.capacity() - self.buffer.len() < SPARE_BYTES_MIN {
             self.buffer.reserve(READ_AHEAD);
         }
-        let count = self.from.read_buf(&mut self.buffer).await?;
+        let count = match self.from.read_buf(&mut self.buffer).await {
+            // TLS reports a close without its alert as an error. Frames have lengths, so none is truncated unnoticed.
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => 0,
+            result => result?,
+        };
         if count == 0 {
             return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the peer closed the connection"));
         }
