@@ -172,8 +172,9 @@ fn read_map(
             Some(flag) if section.is_primary(&key, flag) => {
                 let value = convert(flag.kind, node)
                     .or_else(|problem| match flag.kind {
-                        // The problem already says that a file takes nanoseconds.
+                        // These problems already say what a file takes.
                         Kind::Duration if flag.releases != super::Releases::Kvorum => Err(problem),
+                        Kind::Bool => Err(problem),
                         _ => flag.parse_with_unit(node.text().unwrap_or_default(), problem),
                     })
                     .map_err(|problem| invalid_value(flag, node, &problem))?;

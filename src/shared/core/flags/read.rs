@@ -98,7 +98,7 @@ pub fn read_beside_file(
             }
             let invalid =
                 |problem| Error::Invalid(format!("invalid value {text:?} for {setting}: {problem}"));
-            if flag.kind.parse(&text).map_err(invalid)? == Value::Bool(true) {
+            if flag.parse(&text).map_err(invalid)? == Value::Bool(true) {
                 settings.set(flag.name, Value::Bool(true));
             }
         }

@@ -214,7 +214,39 @@ fn what_is_not_understood_is_said_in_gos_words() {
             "invalid value \"foo\" for flag -cors: URL scheme must be http, https, unix, or unixs: foo",
         ),
     ] {
-        assert_eq!(problem(line, &[]), Error::Usage(text.to_owned()), "{line}");
+        let Error::Usage(error) = problem(line, &[]) else { panic!("{line} is no usage error") };
+        assert_eq!(error.split("; use ").next(), Some(text), "{line}");
+    }
+}
+
+#[test]
+fn a_malformed_value_gets_its_unit_and_a_valid_form() {
+    for (line, form) in [
+        ("--kvorum-memory-limit-bytes=400m", "a number of bytes, or a size with a unit, such as 400Mi"),
+        ("--quota-backend-bytes=8,589,934,592", "a whole number of bytes, such as 2147483648"),
+        ("--max-request-bytes=10m", "a whole number of bytes, such as 1572864"),
+        ("--heartbeat-interval=100ms", "a whole number of milliseconds, such as 100"),
+        ("--auth-token-ttl=5m", "a whole number of seconds, such as 300"),
+        ("--snapshot-count=10k", "a whole number, such as 10000"),
+        ("--grpc-keepalive-interval=5", "a number with the unit ms, s, m or h, such as 30s"),
+        ("--pre-vote=yes", "true or false"),
+        ("--initial-cluster-state=old", "new or existing"),
+        ("--listen-peer-urls=127.0.0.1:2380", "comma-separated URLs such as https://HOST:PORT"),
+    ] {
+        let error = problem(line, &[]).to_string();
+        assert!(error.ends_with(&format!("; use {form}")), "{line}: {error}");
+    }
+    let error = from_file("kvorum-memory-limit-bytes: 400m").unwrap_err().to_string();
+    assert!(error.ends_with("such as 400Mi"), "{error}");
+}
+
+#[test]
+fn every_flag_accepts_the_example_in_its_error() {
+    let is_number = |kind| matches!(kind, Kind::Int | Kind::Uint | Kind::Uint32 | Kind::Duration);
+    for flag in all().filter(|flag| is_number(flag.kind)) {
+        let error = flag.parse("?").unwrap_err();
+        let (_, example) = error.split_once("such as ").expect(flag.name);
+        assert!(flag.parse(example).is_ok(), "--{}: {error}", flag.name);
     }
 }
 
@@ -257,10 +289,9 @@ fn a_variable_beside_its_flag_is_fatal_even_when_empty() {
 #[test]
 fn bad_and_unknown_variables() {
     let bad = problem("--name a", &[("ETCD_HEARTBEAT_INTERVAL", "x")]);
-    assert_eq!(
-        bad,
-        Error::Invalid(r#"invalid value "x" for ETCD_HEARTBEAT_INTERVAL: parse error"#.to_owned())
-    );
+    let expected = "invalid value \"x\" for ETCD_HEARTBEAT_INTERVAL: parse error; use a whole number of milliseconds, \
+                    such as 100";
+    assert_eq!(bad, Error::Invalid(expected.to_owned()));
     let environment =
         [("ETCD_FOO", "1"), ("FOO", "1"), ("ETCD_VERSION", "9"), ("ETCD_UNSUPPORTED_ARCH", "arm")];
     let notes = settings("", &environment).notes().to_vec();

@@ -107,20 +107,58 @@ impl super::Flag {
     }
 
     /// Reads a value such as `7d` or `2Gi`, which etcd's syntax has refused with `problem`. Only Kvorum's own flags take
-    /// it. For the others, the error adds what to write.
+    /// it. The error keeps etcd's words, and adds what to write.
     pub(super) fn parse_with_unit(&self, text: &str, problem: String) -> Result<Value, String> {
         let value = match self.kind {
             _ if !text.ends_with(char::is_alphabetic) => None,
             Kind::Duration => units::parse_duration(text).ok().map(Value::Duration),
-            Kind::Int | Kind::Uint if self.name.contains("-bytes") => {
+            Kind::Int | Kind::Uint if self.is_size() => {
                 units::parse_bytes(text).and_then(|bytes| self.kind.parse(&bytes.to_string()).ok())
             }
             _ => None,
         };
         match value {
-            Some(value) if self.name.starts_with("kvorum-") => Ok(value),
+            Some(value) if self.takes_units() => Ok(value),
             Some(value) => Err(units::advise_go_syntax(&problem, value)),
-            None => Err(problem),
+            None => Err(match self.describe_valid_form() {
+                Some(form) => format!("{problem}; use {form}"),
+                None => problem,
+            }),
+        }
+    }
+
+    fn is_size(&self) -> bool {
+        self.name.contains("-bytes")
+    }
+
+    fn takes_units(&self) -> bool {
+        self.name.starts_with("kvorum-")
+    }
+
+    /// Returns what to write instead of a malformed value, or `None` if the kind's own errors say that.
+    fn describe_valid_form(&self) -> Option<String> {
+        Some(match self.kind {
+            Kind::Bool => "true or false".to_owned(),
+            Kind::Int | Kind::Uint | Kind::Uint32 => self.describe_number(),
+            Kind::Duration => "a number with the unit ms, s, m or h, such as 30s".to_owned(),
+            Kind::Urls | Kind::Origins => "comma-separated URLs such as https://HOST:PORT".to_owned(),
+            Kind::Choice(_) | Kind::Choices(_) => self.kind.describe(),
+            Kind::Text | Kind::List | Kind::Gates | Kind::Ignored => return None,
+        })
+    }
+
+    fn describe_number(&self) -> String {
+        let default = Some(self.default).filter(|default| !["", "0"].contains(default));
+        let time_unit = ["milliseconds", "seconds"].into_iter().find(|unit| self.range.starts_with(unit));
+        match time_unit {
+            _ if self.is_size() && self.takes_units() => {
+                "a number of bytes, or a size with a unit, such as 400Mi".to_owned()
+            }
+            _ if self.is_size() => {
+                format!("a whole number of bytes, such as {}", default.unwrap_or("2147483648"))
+            }
+            Some(unit) => format!("a whole number of {unit}, such as {}", default.unwrap_or("1")),
+            None => format!("a whole number, such as {}", default.unwrap_or("1")),
         }
     }
 }

@@ -38,7 +38,12 @@ pub(super) fn retention(settings: &Settings, flag: &str) -> Result<Option<AutoCo
                 (Some(duration), _) => duration.nanos,
                 (None, Some(period)) if flag.starts_with("kvorum-") => period.nanos,
                 (None, Some(period)) => return Err(units::advise_go_syntax(&problem, period)),
-                (None, None) => return Err(problem),
+                (None, None) if mode == "revision" => {
+                    return Err(format!("{problem}; use a whole number of revisions, such as 10000"));
+                }
+                (None, None) => {
+                    return Err(format!("{problem}; use a whole number of hours, or a duration such as 30m"));
+                }
             }
         }
         ("", _) => return Err("undefined auto-compaction-mode".to_owned()),

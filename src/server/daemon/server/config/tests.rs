@@ -84,7 +84,8 @@ fn settings_that_do_not_go_together() {
         ("--auto-compaction-mode foo", r#"unknown auto-compaction-mode "foo""#),
         (
             "--auto-compaction-retention foo",
-            r#"error parsing CompactionRetention: time: invalid duration "foo""#,
+            "error parsing CompactionRetention: time: invalid duration \"foo\"; use a whole number of hours, or a \
+             duration such as 30m",
         ),
         ("--compact-hash-check-time 0s", "--compact-hash-check-time must be >0 (set to 0s)"),
         (
