@@ -121,7 +121,8 @@ fn status_fails_while_the_quota_blocks_writes() {
         );
         let (summary, screen) = status(&member.client_url, "", 1, is("ReadOnly")).await;
         assert_eq!(summary["alarms"], json!([{ "alarm": "NOSPACE", "member": member.name }]));
-        assert_contains(&screen, &["alarm disarm"]);
+        // The refused put has stored nothing.
+        assert_contains(&screen, &["There is free space", "alarm disarm"]);
     });
 }
 

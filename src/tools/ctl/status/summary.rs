@@ -97,7 +97,8 @@ pub(super) struct Member {
     pub vote_pending: bool,
     /// Why it is not in sync.
     pub message: Option<String>,
-    /// Log entries that the most advanced member has applied and this one has not.
+    /// Log entries that the leader has applied and this member has not. Without a response from the leader, the most
+    /// advanced member takes its place.
     pub lag: Option<u64>,
     pub size_bytes: Option<i64>,
     pub endpoint: Option<String>,
@@ -256,9 +257,10 @@ impl Summary {
             let problem = match (&probe.problem, &probe.state) {
                 _ if is_foreign(survey, probe) => "belongs to another cluster".to_owned(),
                 _ if is_listed => continue,
+                // The address may be a typo or that of an excluded member, which must not be started. The cluster
+                // does not keep the addresses of excluded members, so the advice must fit both.
                 (Some(problem), _) if problem == REFUSED && is_recovered && survey.list.is_some() => {
-                    "refuses connections, and no member advertises it; correct or remove the endpoint. A member that a \
-                     recovery has excluded must stay stopped"
+                    "refuses connections, and no member advertises it; correct or remove the endpoint"
                         .to_owned()
                 }
                 (Some(problem), _) => problem.clone(),
@@ -295,9 +297,9 @@ impl Summary {
                 None => "Names and alarms may be missing. Pass --user or a client certificate.".to_owned(),
             });
         }
-        let usage =
-            self.size_bytes.zip(self.quota_bytes).map(|(size, quota)| size.saturating_mul(100) / quota);
-        if usage.is_some_and(|percent| percent >= QUOTA_WARNING_PERCENT) && !self.has_alarm("NOSPACE") {
+        if self.quota_percent().is_some_and(|percent| percent >= QUOTA_WARNING_PERCENT)
+            && !self.has_alarm("NOSPACE")
+        {
             warnings.push(
                 "Writes stop at the quota. Compact, delete keys or raise --quota-backend-bytes.".to_owned(),
             );
@@ -389,6 +391,21 @@ impl Summary {
         ))
     }
 
+    /// Returns whether the members that have raised an alarm have responded, and no member has a full limit.
+    fn has_free_space(&self, survey: &Survey) -> bool {
+        let is_alarmed =
+            |member: &&Member| self.alarms.iter().flatten().any(|raised| raised.member == member.name);
+        let own = survey.probes.iter().filter(|probe| !is_foreign(survey, probe));
+        let mut limits = own.filter_map(|probe| probe.state.as_ref()).flat_map(|state| &state.limits);
+        self.members.iter().filter(is_alarmed).all(|member| member.size_bytes.is_some())
+            && self.quota_percent().is_some_and(|percent| percent < threshold::FULL.cast_signed())
+            && limits.all(|usage| usage.used_bytes < threshold::part(usage.limit_bytes, threshold::FULL))
+    }
+
+    fn quota_percent(&self) -> Option<i64> {
+        Some(self.size_bytes?.saturating_mul(100) / self.quota_bytes?)
+    }
+
     fn choose_action(&self, survey: &Survey) -> Option<String> {
         let voters = || self.members.iter().filter(|member| member.role != Role::Learner);
         let down =
@@ -466,6 +483,10 @@ impl Summary {
             }
             _ if self.has_alarm("NOSPACE") && !find_unequal(&self.name_probes(survey)).is_empty() => {
                 "Raise the lower limit that the warning names, then run `kvorumctl alarm disarm`.".to_owned()
+            }
+            _ if self.has_alarm("NOSPACE") && self.has_free_space(survey) => {
+                "There is free space. To allow writes again, run `kvorumctl alarm disarm` (docs/fix/full.md)."
+                    .to_owned()
             }
             _ if self.has_alarm("NOSPACE") => {
                 "Free space, then run `kvorumctl alarm disarm` (docs/fix/full.md).".to_owned()
@@ -560,9 +581,12 @@ fn judge(
     listed: &Listed,
     leader: Option<&String>,
 ) -> Member {
-    let probe = probes.iter().find(|probe| probe.member_id().as_ref() == Some(id));
-    let newest = probes.iter().filter_map(|probe| applied(probe)).max().unwrap_or_default();
-    let lag = probe.and_then(|probe| applied(probe)).map(|index| newest - index);
+    let find = |id: &String| probes.iter().find(|probe| probe.member_id().as_ref() == Some(id));
+    let probe = find(id);
+    // A follower that is asked after the leader may be ahead of the leader's response.
+    let newest = || probes.iter().filter_map(|probe| applied(probe)).max();
+    let target = leader.and_then(|leader| applied(find(leader)?)).or_else(newest).unwrap_or_default();
+    let lag = probe.and_then(|probe| applied(probe)).map(|index| target.saturating_sub(index));
     let (state, message) = match probe {
         Some(probe) => judge_response(probe, lag),
         None => judge_silence(survey, probes, id, listed),

@@ -144,7 +144,7 @@ fn an_endpoint_without_a_scheme_gets_one_warning() {
 }
 
 #[test]
-fn only_a_recovered_cluster_warns_against_starting_an_unknown_endpoint() {
+fn a_recovered_cluster_neither_starts_nor_blames_an_unknown_endpoint() {
     for is_recovered in [false, true] {
         let summary = summarize(|survey| {
             for probe in survey.probes.iter_mut().filter(|_| is_recovered) {
@@ -152,8 +152,55 @@ fn only_a_recovered_cluster_warns_against_starting_an_unknown_endpoint() {
             }
             survey.probes.push(refusing("m4:2379"));
         });
-        assert_eq!(summary.warnings[0].contains("must stay stopped"), is_recovered);
-        assert_eq!(summary.warnings[0].contains("start the member"), !is_recovered);
+        let expected = match is_recovered {
+            true => "refuses connections, and no member advertises it; correct or remove the endpoint",
+            false => REFUSED,
+        };
+        assert_eq!(summary.warnings, [format!("m4:2379 {expected}")]);
+    }
+}
+
+#[test]
+fn lag_is_counted_from_the_leader_if_that_responds() {
+    let lags = |change: fn(&mut Survey)| {
+        let summary = summarize(|survey| {
+            status(survey, 1).raft_applied_index = 5010;
+            change(survey);
+        });
+        Vec::from_iter(summary.members.iter().map(|member| member.lag))
+    };
+    assert_eq!(lags(|_| {}), [Some(0), Some(0), Some(2)]);
+    assert_eq!(lags(|survey| survey.probes[0] = refusing("http://m1:2379")), [None, Some(0), Some(13)]);
+}
+
+#[test]
+fn a_space_alarm_needs_only_a_disarm_once_every_limit_has_space() {
+    let action = |change: fn(&mut Survey)| {
+        let summary = summarize(|survey| {
+            status(survey, 0).errors = vec!["memberID:3 alarm:NOSPACE ".into()];
+            change(survey);
+        });
+        summary.action.unwrap()
+    };
+    assert!(
+        action(|_| {})
+            .starts_with("There is free space. To allow writes again, run `kvorumctl alarm disarm`")
+    );
+    let still_full: [fn(&mut Survey); 3] = [
+        |survey| status(survey, 2).db_size_in_use = 1900 << 20,
+        |survey| survey.probes[2] = refusing("http://m3:2379"),
+        |survey| {
+            survey.probes[2].state.as_mut().unwrap().limits = vec![Usage {
+                limit: Limit::Disk,
+                limit_bytes: 100,
+                used_bytes: 90,
+                history_bytes: 0,
+                forecast: Forecast::Unknown,
+            }];
+        },
+    ];
+    for change in still_full {
+        assert!(action(change).starts_with("Free space, then run `kvorumctl alarm disarm`"));
     }
 }
 

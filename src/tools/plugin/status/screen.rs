@@ -331,6 +331,18 @@ mod tests {
     }
 
     #[test]
+    fn the_leader_has_no_lag() {
+        let samples = [(1000, 1), (1020, 0), (993, 0)].map(|(applied, is_leader)| Sample {
+            metrics: format!(
+                "etcd_server_proposals_applied_total {applied}\netcd_server_is_leader {is_leader}\n"
+            ),
+            ..Sample::default()
+        });
+        let summary = Summary::new(&fixture::cluster(), &samples);
+        assert_eq!(Vec::from_iter(summary.members.iter().map(|member| member.lag)), [0, 0, 7].map(Some));
+    }
+
+    #[test]
     fn lag_is_relative_to_the_newest_member_and_empty_columns_are_hidden() {
         let samples = ["1e3", "993", "0"].map(|applied| Sample {
             metrics: format!("etcd_server_proposals_applied_total {applied}\n"),

@@ -75,7 +75,7 @@ pub(crate) struct Member {
     pub status: MemberStatus,
     pub probe: Probe,
     pub zone: Option<String>,
-    /// Log entries that the most advanced member has applied and this one has not.
+    /// Log entries that the leader, or else the most advanced member, has applied and this one has not.
     pub lag: Option<i64>,
     pub size_bytes: Option<i64>,
 }
@@ -125,12 +125,15 @@ impl Summary {
             |sample: &Sample| applied(sample).and(sample.gauge("etcd_mvcc_db_total_size_in_use_in_bytes"));
         let quota =
             |sample: &Sample| sample.gauge("etcd_server_quota_backend_bytes").filter(|quota| *quota > 0);
-        let newest = samples.iter().filter_map(applied).max().unwrap_or_default();
+        // A follower that is sampled after the leader may be ahead of the leader's sample.
+        let leaders = samples.iter().filter(|sample| sample.gauge("etcd_server_is_leader") == Some(1));
+        let newest = || samples.iter().filter_map(applied).max();
+        let target = leaders.filter_map(applied).max().or_else(newest).unwrap_or_default();
         let members = status.members.into_iter().zip(samples).map(|(status, sample)| Member {
             status,
             zone: sample.zone.clone(),
             probe: sample.probe,
-            lag: applied(sample).map(|index| newest - index),
+            lag: applied(sample).map(|index| (target - index).max(0)),
             size_bytes: size(sample),
         });
         let (action, storage) = (action(cluster), status.storage.as_ref());
