@@ -74,6 +74,10 @@ fn a_document_becomes_a_cluster_that_changes_one_member_at_a_time() {
         assert!(local.log_text().contains("transfer leadership from db-5"), "{}", local.log_text());
         let endpoints = format!("Endpoints      {}\n", shrunk.endpoints.join(","));
         assert!(local.log_text().contains(&endpoints), "{}", local.log_text());
+        // README waits for this line, also if the output is no terminal.
+        let log = local.log_text();
+        let suggestions = Vec::from_iter(log.lines().filter(|line| line.contains("Try next")));
+        assert!(matches!(suggestions[..], [line] if line.contains("env.sh")), "{log}");
         load.wait_for_writes(50, WAIT_TIMEOUT).await;
         // Nobody asked the servers before they would agree.
         assert!(!local.log_text().contains("unhealthy cluster"), "{}", local.log_text());

@@ -189,14 +189,12 @@ async fn reconcile(
             let write_error =
                 shell::update(local).err().map(|error| format!("cannot write env.sh or leader.pid: {error}"));
             let is_running = reconcile.report.status.phase == Some(kvorum_api::Phase::Running);
-            let suggestion = (is_running
-                && screen.terminal
-                && !std::mem::replace(&mut printed.has_suggested, true))
-            .then(|| Event {
-                warning: false,
-                reason: "Try next".to_owned(),
-                note: shell::suggestion(local, document.path()),
-            });
+            let suggestion =
+                (is_running && !std::mem::replace(&mut printed.has_suggested, true)).then(|| Event {
+                    warning: false,
+                    reason: "Try next".to_owned(),
+                    note: shell::suggestion(local, document.path()),
+                });
             let events =
                 [printed.at_start(&reconcile.report), printed.failed(failure.or(write_error)), suggestion];
             events.iter().flatten().for_each(|event| screen.print_event(event));

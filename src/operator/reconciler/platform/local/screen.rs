@@ -38,7 +38,7 @@ pub(super) struct View<'a> {
 }
 
 pub(super) struct Screen {
-    pub(super) terminal: bool,
+    terminal: bool,
     /// The number of table lines on the screen, which the next frame overwrites.
     drawn: usize,
     table: Vec<String>,
