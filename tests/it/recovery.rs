@@ -443,7 +443,11 @@ fn by_hand_the_directories_that_are_left_come_to_a_plan_and_the_source_begins_an
         let path = |member: &Member| member.data_dir.to_str().expect("a path is text").to_owned();
         let dirs: Vec<String> = cluster.members.iter().map(path).collect();
         let refused = recover(&["inspect", &dirs[0]]).expect_err("a server runs on it");
-        assert!(refused.contains("locked by another process"), "{refused}");
+        assert!(
+            refused.contains("locked by another process, such as a running member; stop it"),
+            "{refused}"
+        );
+        assert!(!refused.contains("--data-dir") && refused.matches(&dirs[0]).count() == 1, "{refused}");
         all_on_disk(&mut cluster, 2).await;
         cluster.members.iter_mut().for_each(Member::kill);
         let table = recover(&["inspect", &dirs[0], &dirs[1], &dirs[2]]).expect("three disks are there");

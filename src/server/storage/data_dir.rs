@@ -68,7 +68,9 @@ pub struct DataDir {
 
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    #[error("data-dir {folder}: locked by another process; stop that process or use another --data-dir")]
+    #[error(
+        "data-dir {folder}: locked by another process, such as a running member; stop it, or name another directory"
+    )]
     Held { folder: PathBuf },
     #[error(
         "data-dir {folder}: contains etcd data ({found}). Run etcdctl snapshot save against etcd, and \

@@ -6,8 +6,8 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 
-use kvorum_bootstrap::OfflineDirectory;
-use kvorum_core::recovery::{Evidence, Plan, PlanError, Position, Survivor, Token, Verdict, plan};
+use kvorum_bootstrap::{OfflineDirectory, OfflineError};
+use kvorum_core::recovery::{Evidence, LossRisk, Plan, PlanError, Position, Survivor, Token, Verdict, plan};
 use serde_json::json;
 
 use super::fail::{Exit, Failure};
@@ -18,6 +18,9 @@ use super::{Session, print};
 
 const COLUMNS: [&str; 8] =
     ["DIRECTORY", "MEMBER", "EPOCH", "LAST ENTRY", "COMMITTED", "CHECKPOINT", "VOTERS", "CHECKSUM"];
+
+const MISSED_CHANGE: &str =
+    "if the survivors have missed a change of members, they may lack the writes after it";
 
 /// A data directory of a member, held by this process.
 struct Held {
@@ -157,7 +160,11 @@ fn hold_one(name: &str) -> Result<Held, Failure> {
     if let Some(wal) = wal.as_ref().filter(|wal| !wal.is_dir()) {
         return Err(Failure::new(Exit::Failed, format!("{}: WAL directory not found", wal.display())));
     }
-    let disk = OfflineDirectory::open(&data, wal.as_deref()).map_err(|error| failed(name, error))?;
+    let disk = OfflineDirectory::open(&data, wal.as_deref()).map_err(|error| match error {
+        // This error names the directory.
+        OfflineError::Open(error) => Failure::failed(error),
+        OfflineError::Read(error) => failed(name, error),
+    })?;
     let position = disk.position();
     Ok(Held { name: name.to_owned(), disk, position, owner: member.uid() })
 }
@@ -231,17 +238,35 @@ fn print_json(value: &serde_json::Value) -> Result<(), Failure> {
     print(format!("{value}\n"))
 }
 
+/// Returns why writes may be lost. Only the operator records and controls the membership, so its two risks are part of
+/// every plan here. They mean one thing, which adds nothing if too few directories have survived anyway.
+fn list_risks(verdict: &Verdict) -> Vec<String> {
+    let (of_operator, others): (Vec<_>, Vec<_>) =
+        verdict.why().iter().partition(|risk| matches!(risk, LossRisk::NothingRecorded | LossRisk::ByHand));
+    let mut risks = Vec::from_iter(others.iter().map(ToString::to_string));
+    if !of_operator.is_empty() && !others.iter().any(|risk| matches!(risk, LossRisk::TooFewDisks { .. })) {
+        risks.push(MISSED_CHANGE.to_owned());
+    }
+    risks
+}
+
+fn describe_verdict(verdict: &Verdict) -> String {
+    match verdict {
+        Verdict::Lossless => verdict.to_string(),
+        Verdict::LossPossible { .. } => format!("LossPossible: {}", list_risks(verdict).join("; ")),
+    }
+}
+
 fn shown(plan: &Plan) -> serde_json::Value {
     let diverging: Vec<_> = plan
         .diverging
         .iter()
         .map(|tail| json!({ "directory": tail.name, "from": tail.from, "last": tail.last }))
         .collect();
-    let why: Vec<String> = plan.verdict.why().iter().map(ToString::to_string).collect();
     json!({
         "plan": plan.id,
         "verdict": if plan.verdict == Verdict::Lossless { "Lossless" } else { "LossPossible" },
-        "why": why,
+        "why": list_risks(&plan.verdict),
         "source": plan.source.name,
         "last": plan.source.position.last(),
         "survivors": plan.survivors.iter().map(|survivor| &survivor.name).collect::<Vec<_>>(),
@@ -259,7 +284,7 @@ fn tell(plan: &Plan) -> String {
     let mut text = format!(
         "plan      {}\nverdict   {}\nsource    {}, member {}, last entry {}\nepoch     {} after {}\ndiscarded {}\n",
         plan.id,
-        plan.verdict,
+        describe_verdict(&plan.verdict),
         plan.source.name,
         plan.source.position.member_id,
         plan.source.position.last(),
@@ -295,6 +320,22 @@ fn after(held: &[Held], source: &Held) -> String {
         );
     }
     text + "if it runs at a new peer URL, register that with `member update`\n\
-            then add the other members again, with new names and empty directories\n\
+            then add the other members again, one at a time, each with an empty data directory\n\
             make sure that no old member restarts: a majority of them would run as a second cluster\n"
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_verdict_has_no_reasons_that_only_concern_the_operator() {
+        let risks = |other: Option<LossRisk>| {
+            let why = other.into_iter().chain([LossRisk::NothingRecorded, LossRisk::ByHand]).collect();
+            list_risks(&Verdict::LossPossible { why })
+        };
+        let too_few = LossRisk::TooFewDisks { whole: 1, needed: 2, voters: 3 };
+        assert_eq!(risks(Some(too_few.clone())), [too_few.to_string()]);
+        assert_eq!(risks(None), [MISSED_CHANGE]);
+    }
 }

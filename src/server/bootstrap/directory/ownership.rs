@@ -20,13 +20,13 @@ pub(crate) fn find_mismatch(
         }
         (Stage::Member { .. }, Some(owner)) => Some(format!(
             "the data directory belongs to member {}, but the WAL belongs to member {}; check \
-             --data-dir and --wal-dir",
+             --data-dir and --wal-dir, or DIR=WAL-DIR in kvorumctl recover",
             document.me, owner.member
         )),
         (Stage::Member { .. }, None) => Some(format!(
             "member {} has started before, but its WAL is missing or has no owner.json. If the WAL is in another \
-             directory, set --wal-dir. Otherwise replace the member if the cluster has a quorum, or else keep this \
-             directory and run kvorumctl recover plan",
+             directory, set --wal-dir, or write DIR=WAL-DIR in kvorumctl recover. Otherwise replace the member if the \
+             cluster has a quorum, or else keep this directory and run kvorumctl recover plan",
             document.me
         )),
         (Stage::Restored { .. }, Some(owner)) if *owner != document.owner() => Some(
