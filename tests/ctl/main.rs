@@ -16,6 +16,7 @@ mod server;
 mod status;
 mod stopped;
 mod story;
+mod text_files;
 mod tool;
 mod usage;
 

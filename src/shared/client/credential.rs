@@ -13,14 +13,13 @@
 //!
 //! Both sides reread their file, so a token can be replaced without a restart.
 
-use std::fs::File;
-use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use aws_lc_rs::digest::{SHA256, SHA256_OUTPUT_LEN, digest};
 use http::{HeaderMap, HeaderName, HeaderValue};
+use kvorum_core::text::{self, Text};
 use parking_lot::Mutex;
 
 use super::Client;
@@ -29,7 +28,7 @@ static HEADER: HeaderName = HeaderName::from_static("kvorum-credential");
 
 /// The hash is fast and unsalted, so a token must be too long to guess.
 const TOKEN_LENGTHS: std::ops::RangeInclusive<usize> = 32..=512;
-const FILE_BYTES_MAX: usize = 64 << 10;
+const FILE_BYTES_MAX: u64 = 64 << 10;
 const RELOAD_INTERVAL: Duration = Duration::from_millis(250);
 
 /// What a service credential may do.
@@ -315,12 +314,7 @@ impl<T: Clone + PartialEq> ReloadingFile<T> {
 }
 
 fn read(path: &Path) -> Result<String, String> {
-    let mut text = String::new();
-    match File::open(path).and_then(|file| file.take(FILE_BYTES_MAX as u64 + 1).read_to_string(&mut text)) {
-        Ok(size) if size <= FILE_BYTES_MAX => Ok(text),
-        Ok(_) => Err(format!("the file is larger than {} KiB", FILE_BYTES_MAX >> 10)),
-        Err(error) => Err(error.to_string()),
-    }
+    text::read(path, FILE_BYTES_MAX).and_then(Text::strict).map_err(|error| error.to_string())
 }
 
 #[cfg(test)]

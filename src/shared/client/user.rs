@@ -4,6 +4,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use kvorum_core::text::BYTE_ORDER_MARK;
 use kvorum_proto::etcdserverpb as pb;
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -25,6 +26,8 @@ pub struct User {
 pub(super) struct SignIn {
     /// `None` if the caller supplied the token.
     user: Option<User>,
+    /// See [`Client::as_user_ignoring_mark`].
+    ignores_mark: bool,
     entry: Mutex<Entry>,
 }
 
@@ -46,8 +49,21 @@ impl Entry {
 
 impl Client {
     /// A client that calls as this user.
-    pub fn as_user(mut self, user: User) -> Client {
-        self.sign_in = Some(Arc::new(SignIn { user: Some(user), entry: Mutex::new(Entry::NotAsked) }));
+    pub fn as_user(self, user: User) -> Client {
+        self.with_sign_in(Some(user), false, Entry::NotAsked)
+    }
+
+    /// Like [`Client::as_user`], for a password that comes from a file or a Secret, and so may begin with a byte order mark.
+    ///
+    /// The mark is sent only if the server refuses the password without it. A password has a mark if it was set from
+    /// such a file, as by `etcdctl user add --interactive=false` or from a Secret.
+    #[doc(hidden)]
+    pub fn as_user_ignoring_mark(self, user: User) -> Client {
+        self.with_sign_in(Some(user), true, Entry::NotAsked)
+    }
+
+    fn with_sign_in(mut self, user: Option<User>, ignores_mark: bool, entry: Entry) -> Client {
+        self.sign_in = Some(Arc::new(SignIn { user, ignores_mark, entry: Mutex::new(entry) }));
         self
     }
 
@@ -55,11 +71,10 @@ impl Client {
     ///
     /// # Errors
     /// If the token is not a valid header value.
-    pub fn with_token(mut self, token: &str) -> Result<Client, String> {
+    pub fn with_token(self, token: &str) -> Result<Client, String> {
         let entry = Entry::token(token)
             .ok_or("the auth token contains a control character; check it for line breaks")?;
-        self.sign_in = Some(Arc::new(SignIn { user: None, entry: Mutex::new(entry) }));
-        Ok(self)
+        Ok(self.with_sign_in(None, false, entry))
     }
 
     /// Gets a new token now instead of on the first call. Does nothing if the client has no user.
@@ -89,23 +104,41 @@ impl Client {
     /// Asks for a token, whatever there was before.
     pub(super) async fn sign_in(&self, deadline: Option<Instant>) -> Result<(), Error> {
         let Some(sign_in) = &self.sign_in else { return Ok(()) };
-        let Some(User { name, password }) = sign_in.user.clone() else { return Ok(()) };
-        let request = pb::AuthenticateRequest { name, password };
+        let Some(User { name, password }) = &sign_in.user else { return Ok(()) };
+        let first = match password.strip_prefix(BYTE_ORDER_MARK) {
+            Some(unmarked) if sign_in.ignores_mark && !unmarked.is_empty() => unmarked,
+            _ => password.as_str(),
+        };
+        let entry = match self.request_token(name, first, deadline).await {
+            Err(error) if error.kind() == ErrorKind::WrongPassword && first != password.as_str() => {
+                self.request_token(name, password, deadline).await?
+            }
+            result => result?,
+        };
+        *sign_in.entry.lock() = entry;
+        Ok(())
+    }
+
+    async fn request_token(
+        &self,
+        name: &str,
+        password: &str,
+        deadline: Option<Instant>,
+    ) -> Result<Entry, Error> {
+        let request = pb::AuthenticateRequest { name: name.to_owned(), password: password.to_owned() };
         let call =
             Call::new::<pb::AuthenticateResponse>("/etcdserverpb.Auth/Authenticate", request, Repeat::Safe);
         let result = self.ask_boxed(&call, deadline).await;
-        let entry = match result.map(|(response, _)| response.into_message::<pb::AuthenticateResponse>()) {
+        match result.map(|(response, _)| response.into_message::<pb::AuthenticateResponse>()) {
             Ok(response) => Entry::token(&response.token).ok_or_else(|| Error::Answered {
                 reason: None,
                 endpoint: self.endpoints().collect::<Vec<_>>().join(","),
                 code: Code::Internal,
                 text: "the server returned an auth token that is not a valid header value".to_owned(),
-            })?,
-            Err(error) if error.kind() == ErrorKind::AuthDisabled => Entry::Free,
-            Err(error) => return Err(error),
-        };
-        *sign_in.entry.lock() = entry;
-        Ok(())
+            }),
+            Err(error) if error.kind() == ErrorKind::AuthDisabled => Ok(Entry::Free),
+            Err(error) => Err(error),
+        }
     }
 
     /// Returns whether a new token may fix the error. The rejected request had no effect, so it can be retried.

@@ -11,14 +11,18 @@
 //! - A hint replaces only the lookup. TLS still verifies the host name, and the response must identify the peer.
 //! - DNS is tried as well, so a stale hint cannot hide a correct record.
 
+use std::io;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use std::{fs, io};
 
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
+
+use crate::text::{self, Text};
+
+const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// How often a pending dial reads the file again.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -89,7 +93,7 @@ impl PeerHints {
     /// Fails if the file is unreadable or has another owner.
     pub fn read(&self) -> io::Result<Vec<Hint>> {
         let Some(HintsFile { path, owner }) = self.0.as_deref() else { return Ok(Vec::new()) };
-        let text = fs::read_to_string(path).map_err(|error| error.to_string());
+        let text = text::read(path, FILE_BYTES_MAX).and_then(Text::strict).map_err(|error| error.to_string());
         text.and_then(|text| parse(&text, owner))
             .map_err(|problem| io::Error::other(format!("{} is ignored: {problem}", path.display())))
     }

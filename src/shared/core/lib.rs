@@ -7,6 +7,7 @@ pub mod clock;
 pub mod dial;
 pub mod hints;
 pub mod number;
+pub mod text;
 pub mod units;
 pub mod yaml;
 pub mod flags;

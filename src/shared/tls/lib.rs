@@ -38,6 +38,7 @@ pub use connector::{ClientOptions, Connector};
 pub use error::{Error, explain};
 pub use key_pair::KeyPairFiles;
 pub use names::{AllowedNames, CertificateNames};
+pub use pem::decode_pem;
 pub use private_key::parse_private_key;
 pub use protocols::{Protocol, Protocols};
 pub use rejection::{CertificateRejection, Side};

@@ -1,11 +1,31 @@
 //! Reads PEM blocks under any label. As in etcd, the contents of a key or a CA decide what it is.
 
+use kvorum_core::text;
 use rustls::pki_types::PrivatePkcs8KeyDer;
 use rustls::pki_types::pem::PemObject;
 
+const BEGIN: &str = "-----BEGIN ";
+
+/// Returns the text of a PEM file. An error continues a sentence whose subject is the file.
+///
+/// # Errors
+/// If a block is in another encoding than the start of the file, as after `>>` in Windows PowerShell. The parser would
+/// take that block for a comment, and silently ignore a CA or a revocation list.
+pub fn decode_pem(bytes: &[u8]) -> Result<String, &'static str> {
+    let text = text::decode(bytes).lossy();
+    // Without its zeros, ASCII is the same in UTF-8 and in UTF-16.
+    let ascii = String::from_iter(bytes.iter().filter(|byte| **byte != 0).map(|byte| char::from(*byte)));
+    if ascii.matches(BEGIN).count() > text.matches(BEGIN).count() {
+        return Err(
+            "has UTF-16 without a byte order mark, or mixes UTF-16 with UTF-8; save each of its parts as UTF-8",
+        );
+    }
+    Ok(text)
+}
+
 /// Returns the label and the contents of each well-formed block.
 pub(crate) fn blocks(text: &str) -> impl Iterator<Item = (&str, Vec<u8>)> {
-    text.split("-----BEGIN ").skip(1).filter_map(|block| {
+    text.split(BEGIN).skip(1).filter_map(|block| {
         let (label, rest) = block.split_once("-----")?;
         let (body, _) = rest.split_once("-----END ")?;
         // rustls decodes keys in constant time, but only under a label that it knows and without headers.

@@ -9,7 +9,7 @@ use crate::der;
 /// Returns the first unencrypted key in PKCS #1, SEC 1 or PKCS #8 form. An error continues a sentence whose subject
 /// is the file.
 pub fn parse_private_key(pem: &[u8]) -> Result<PrivateKeyDer<'static>, &'static str> {
-    let text = String::from_utf8_lossy(pem);
+    let text = crate::decode_pem(pem)?;
     // Explicit curve parameters begin like a PKCS #8 key.
     let mut blocks = crate::pem::blocks(&text).filter(|(label, _)| !label.ends_with("PARAMETERS"));
     let key = blocks.find_map(|(_, der)| PrivateKeyDer::try_from(strip_ed25519(&der).unwrap_or(der)).ok());
@@ -19,7 +19,7 @@ pub fn parse_private_key(pem: &[u8]) -> Result<PrivateKeyDer<'static>, &'static 
         } else if text.contains("PRIVATE KEY") {
             "contains a truncated or malformed private key; use the PKCS #1, SEC 1 or PKCS #8 form"
         } else {
-            "contains no PEM private key"
+            "contains no PEM private key; if the key is in DER form, convert it with `openssl pkey -inform DER`"
         }
     })
 }

@@ -2,12 +2,10 @@
 //!
 //! Changes are detected by content. Timestamps are too coarse, and Kubernetes swaps a symlink to update a Secret.
 
-use std::fs::File;
-use std::io::{self, Read};
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use kvorum_core::text;
 use parking_lot::Mutex;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
@@ -40,33 +38,16 @@ pub(crate) struct Contents {
     pub(crate) bytes: Vec<u8>,
 }
 
-/// Opens a file or a pipe. A file is read by position, because on macOS all readers of `/dev/fd/N` share one offset.
-fn open(path: &Path) -> io::Result<Box<dyn Read>> {
-    let file = File::open(path)?;
-    Ok(if file.metadata()?.is_file() { Box::new(Positioned { file, offset: 0 }) } else { Box::new(file) })
-}
-
-struct Positioned {
-    file: File,
-    offset: u64,
-}
-
-impl Read for Positioned {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let count = self.file.read_at(buffer, self.offset)?;
-        self.offset += count as u64;
-        Ok(count)
-    }
-}
-
 impl Contents {
-    fn read(path: &Path) -> Result<Contents, Error> {
-        let mut contents = Contents { path: path.to_owned(), bytes: Vec::with_capacity(8 << 10) };
-        match open(path).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut contents.bytes)) {
-            Ok(size) if size as u64 <= FILE_BYTES_MAX => Ok(contents),
-            Ok(_) => Err(contents.error(format!("is larger than {} MiB", FILE_BYTES_MAX >> 20))),
-            Err(error) => Err(contents.error(format!("cannot be read: {error}"))),
+    pub(crate) fn read(path: &Path) -> Result<Contents, Error> {
+        match text::read_bytes(path, FILE_BYTES_MAX) {
+            Ok(bytes) => Ok(Contents { path: path.to_owned(), bytes }),
+            Err(error) => Err(Error(format!("{} cannot be read: {error}", path.display()))),
         }
+    }
+
+    pub(crate) fn text(&self) -> Result<String, Error> {
+        pem::decode_pem(&self.bytes).map_err(|problem| self.error(problem))
     }
 
     pub(crate) fn error(&self, problem: impl std::fmt::Display) -> Error {
@@ -75,14 +56,20 @@ impl Contents {
 
     /// Returns at least one certificate.
     pub(crate) fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, Error> {
-        let all = self.labeled_certificates()?;
-        if all.is_empty() { Err(self.error("contains no PEM certificate")) } else { Ok(all) }
+        let all = self.labeled_certificates(&self.text()?)?;
+        if all.is_empty() {
+            return Err(self.error(
+                "contains no PEM certificate; if it is in DER form, convert it with `openssl x509 -inform DER`",
+            ));
+        }
+        Ok(all)
     }
 
     /// Like [`Contents::certificates`], but also takes other labels, such as `TRUSTED CERTIFICATE`. As in etcd, that does
     /// not include a block with OpenSSL's trust settings, which may forbid the use of its certificate.
     pub(crate) fn ca_certificates(&self) -> Result<Vec<CertificateDer<'static>>, Error> {
-        let (mut all, text) = (self.labeled_certificates()?, String::from_utf8_lossy(&self.bytes));
+        let text = self.text()?;
+        let mut all = self.labeled_certificates(&text)?;
         let others =
             pem::blocks(&text).filter(|(label, der)| *label != "CERTIFICATE" && chain::parse(der).is_ok());
         all.extend(others.map(|(_, der)| der.into()));
@@ -95,8 +82,8 @@ impl Contents {
         }
     }
 
-    fn labeled_certificates(&self) -> Result<Vec<CertificateDer<'static>>, Error> {
-        let all: Result<_, _> = CertificateDer::pem_slice_iter(&self.bytes).collect();
+    fn labeled_certificates(&self, text: &str) -> Result<Vec<CertificateDer<'static>>, Error> {
+        let all: Result<_, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
         // The parser's error may quote a line, and the file may also hold the key.
         all.map_err(|_| self.error("contains a truncated or malformed PEM block"))
     }
@@ -208,18 +195,15 @@ impl<T: FromFiles<N>, const N: usize> Reloading<T, N> {
     }
 
     /// The files are read in turn, so an update of their Secret can pair the old certificate with the new key. A second
-    /// read finds both new files. A pipe can be read only once.
+    /// read finds both new files.
     fn parse_or_reread(
         paths: &[PathBuf; N],
         read: &mut Result<Vec<Contents>, Error>,
     ) -> Result<Arc<T>, Error> {
-        match Self::parse(read) {
-            Err(_) if paths.iter().all(|path| path.is_file()) => {
-                *read = Self::read(paths);
-                Self::parse(read)
-            }
-            parsed => parsed,
-        }
+        Self::parse(read).or_else(|_| {
+            *read = Self::read(paths);
+            Self::parse(read)
+        })
     }
 
     fn parse(read: &Result<Vec<Contents>, Error>) -> Result<Arc<T>, Error> {

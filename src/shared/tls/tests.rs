@@ -478,6 +478,55 @@ async fn a_bad_file_is_reported_and_the_previous_one_stays_in_use() {
     assert_eq!(errors(), "");
 }
 
+/// Returns the text as Windows PowerShell saves it with `-Encoding utf8`.
+fn as_marked_utf_8(text: &str) -> Vec<u8> {
+    format!("\u{feff}{}", text.replace('\n', "\r\n")).into_bytes()
+}
+
+/// Returns the text as Windows PowerShell saves it with `>`.
+fn as_utf_16(text: &str) -> Vec<u8> {
+    str::from_utf8(&as_marked_utf_8(text)).unwrap().encode_utf16().flat_map(u16::to_le_bytes).collect()
+}
+
+#[tokio::test]
+async fn files_from_windows_work_alone_and_concatenated() {
+    for save in [as_marked_utf_8, as_utf_16] {
+        let mut fixture = Fixture::new();
+        let saved = |path: PathBuf| save(&fs::read_to_string(path).unwrap());
+        let intermediate = issue("intermediate", Some(&fixture.ca), &[CA]);
+        let leaf = issue("windows", Some(&intermediate), &[]);
+        let parts = [leaf.pem(), intermediate.pem(), leaf.key().serialize_pem()];
+        fs::write(fixture.path("server"), parts.map(|part| save(&part)).concat()).unwrap();
+        fs::write(fixture.path("server-ca"), save(&fixture.ca.pem())).unwrap();
+        fs::write(fixture.path("client"), saved(testdata("rsa.pem"))).unwrap();
+        fs::write(fixture.path("client-ca"), [save(&fixture.ca.pem()), saved(testdata("ca.pem"))].concat())
+            .unwrap();
+        fixture.expect("rsa reached windows").await;
+
+        fs::write(fixture.path("crl"), saved(testdata("rsa-revoked.pem"))).unwrap();
+        fixture.server.crl = Some(fixture.path("crl"));
+        fixture.expect("certificate revoked").await;
+    }
+}
+
+#[test]
+fn no_ca_is_skipped_because_of_its_encoding() {
+    let ca = issue("ca", None, &[CA]);
+    let pem = ca.pem();
+    let count = |parts: &[&[u8]]| {
+        let file = reload::Contents { path: "ca".into(), bytes: parts.concat() };
+        file.ca_certificates().map(|all| all.len()).map_err(|error| error.0)
+    };
+    let plain = pem.as_bytes();
+    let utf_16 = as_utf_16(&pem);
+    assert_eq!(count(&[plain, &as_marked_utf_8(&pem)]), Ok(2));
+    assert_eq!(count(&[b"subject=M\xfcller\n", plain, b"\0"]), Ok(1));
+    for parts in [[plain, &utf_16], [plain, &utf_16[2..]], [&utf_16, plain], [b"", &utf_16[2..]]] {
+        assert!(count(&parts).unwrap_err().ends_with("save each of its parts as UTF-8"));
+    }
+    assert!(count(&[ca.der()]).unwrap_err().ends_with("convert it with `openssl x509 -inform DER`"));
+}
+
 #[test]
 fn a_generated_certificate_is_private_and_is_kept_until_it_expires() {
     let directory = TempDir::new().unwrap();

@@ -1,6 +1,7 @@
 //! Trusted CAs and certificate revocation lists.
 
 use std::collections::HashSet;
+use std::env;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
@@ -102,10 +103,10 @@ impl Roots {
         if let Some(roots) = SYSTEM.get() {
             return Ok(Arc::clone(roots));
         }
-        let found = rustls_native_certs::load_native_certs();
-        let certificates: Vec<_> = found.certs.iter().flat_map(Root::parse).collect();
+        let (found, error) = read_system_certificates();
+        let certificates: Vec<_> = found.iter().flat_map(Root::parse).collect();
         if certificates.is_empty() {
-            let cause = found.errors.first().map(|error| format!(" ({error})")).unwrap_or_default();
+            let cause = error.map(|error| format!(" ({error})")).unwrap_or_default();
             return Err(Error(format!(
                 "this system has no CA certificates{cause}; set SSL_CERT_FILE to a PEM file that contains the \
                  server's CA"
@@ -113,6 +114,23 @@ impl Roots {
         }
         Ok(Arc::clone(SYSTEM.get_or_init(|| Arc::new(Roots { certificates, hints: Vec::new() }))))
     }
+}
+
+/// Returns the system's CAs and the first error. The library would read `SSL_CERT_FILE` too, but only as plain UTF-8.
+fn read_system_certificates() -> (Vec<CertificateDer<'static>>, Option<String>) {
+    let Some(path) = env::var_os("SSL_CERT_FILE") else {
+        let found = rustls_native_certs::load_native_certs();
+        return (found.certs, found.errors.first().map(ToString::to_string));
+    };
+    let file = Contents::read(path.as_ref()).and_then(|file| file.text());
+    let text = file.as_deref().unwrap_or_default();
+    let mut certificates = Vec::from_iter(CertificateDer::pem_slice_iter(text.as_bytes()).flatten());
+    for directory in env::split_paths(&env::var_os("SSL_CERT_DIR").unwrap_or_default()) {
+        certificates.extend(rustls_native_certs::load_certs_from_paths(None, Some(&directory)).certs);
+    }
+    certificates.sort_unstable_by(|a, b| a[..].cmp(&b[..]));
+    certificates.dedup();
+    (certificates, file.err().map(|error| error.to_string()))
 }
 
 impl FromFiles<1> for Roots {
@@ -147,7 +165,8 @@ impl RevokedSerials {
 impl FromFiles<1> for RevokedSerials {
     fn parse([file]: [&Contents; 1]) -> Result<RevokedSerials, Error> {
         let invalid = || file.error("is not a certificate revocation list in DER or PEM form");
-        let lists: Result<Vec<_>, _> = CertificateRevocationListDer::pem_slice_iter(&file.bytes).collect();
+        let lists: Result<Vec<_>, _> =
+            CertificateRevocationListDer::pem_slice_iter(file.text()?.as_bytes()).collect();
         let lists = match lists {
             Ok(lists) if !lists.is_empty() => lists,
             _ => vec![file.bytes.clone().into()],

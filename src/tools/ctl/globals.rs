@@ -100,7 +100,7 @@ impl Globals {
         }
         match credentials {
             Credentials::None => Ok(client),
-            Credentials::User(user) => Ok(client.as_user(user)),
+            Credentials::User(user) => Ok(client.as_user_ignoring_mark(user)),
             Credentials::Service(credential) => Ok(client.with_credential(credential)),
             Credentials::Token(token) => client
                 .with_token(&token)

@@ -2,7 +2,7 @@
 //!
 //! Progress bars go to standard error, appear only on a terminal, and are cleared when dropped.
 
-use std::io::IsTerminal;
+use std::io::{ErrorKind, IsTerminal};
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressStyle};
@@ -26,9 +26,10 @@ pub(super) fn ask_password(prompt: &str) -> Result<String, Failure> {
 pub(super) fn read_line() -> Result<String, Failure> {
     let _pause = waiting::pause();
     let mut line = String::new();
-    std::io::stdin()
-        .read_line(&mut line)
-        .map_err(|error| Failure::failed(format!("read /dev/stdin: {error}")))?;
+    std::io::stdin().read_line(&mut line).map_err(|error| {
+        let fix = if error.kind() == ErrorKind::InvalidData { "; save the input as UTF-8" } else { "" };
+        Failure::failed(format!("read /dev/stdin: {error}{fix}"))
+    })?;
     Ok(line)
 }
 

@@ -146,7 +146,7 @@ fn the_archiver_follows_the_store_ca() {
 fn the_archiver_follows_a_google_key_file() {
     kvorum_test(LIMIT, async |ctx| {
         let (gcs, source) = (ScriptedS3::start().await, source(ctx).await);
-        let write_key = |id: &str| {
+        let write_key = |mark: &str, id: &str| {
             let pem = include_str!("../../../src/shared/tls/testdata/rsa.pem");
             let key = serde_json::json!({
                 "type": "service_account",
@@ -154,7 +154,7 @@ fn the_archiver_follows_a_google_key_file() {
                 "private_key_id": id,
                 "private_key": pem[pem.find("-----BEGIN RSA").unwrap()..],
             });
-            replace(ctx, "key.json", &key.to_string());
+            replace(ctx, "key.json", &format!("{mark}{key}"));
         };
         // The client signs its own token, and names the key in the token's header.
         let accept_only = |id: &'static str| {
@@ -164,7 +164,7 @@ fn the_archiver_follows_a_google_key_file() {
                 (!String::from_utf8(header).unwrap().contains(id)).then_some(Fault::Error(401, "Revoked", ""))
             }
         };
-        write_key("old-key");
+        write_key("", "old-key");
         gcs.script(accept_only("old-key"));
         let store = gcs.store(ctx).at(&source).with_flag("--store=gs://bucket/db");
         let archiver = store.with_variable("GOOGLE_APPLICATION_CREDENTIALS", "key.json").archive("200ms");
@@ -174,7 +174,7 @@ fn the_archiver_follows_a_google_key_file() {
         replace(ctx, "key.json", "{");
         let revision = put(&source, "a", 1).await;
         wait_for_error(&archiver, Reason::StoreAccessDenied).await;
-        write_key("new-key");
+        write_key("\u{feff}", "new-key");
         archiver.reach(revision).await;
     });
 }

@@ -170,7 +170,7 @@ fn mistakes_are_explained_and_change_nothing() {
             ("", "follow", InvalidArgument, "--source-endpoints is required"),
             (source, "follow extra", InvalidArgument, "takes no arguments"),
             (source, "follow --source-user=root:secret", InvalidArgument, "has no password"),
-            (source, "follow --source-password-file=missing", InvalidArgument, "file=missing: no such file"),
+            (source, "follow --source-password-file=missing", InvalidArgument, "file=missing: No such file"),
             (source, "follow --source-cert=a.pem", InvalidArgument, "--source-key"),
             (source, "follow --scratch-dir=missing", LocalIoError, "--scratch-dir"),
             (target, "follow", InvalidArgument, "both have cluster ID"),

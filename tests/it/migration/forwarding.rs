@@ -67,7 +67,7 @@ fn a_change_to_one_user_stops_no_other_while_the_follower_is_down() {
             etcdctl(&etcd, command).await.unwrap();
         }
         let password = ctx.dir().join("password");
-        std::fs::write(&password, "secret").unwrap();
+        std::fs::write(&password, "\u{feff}secret\r\n").unwrap();
         let credentials =
             ["source-user=root".to_owned(), format!("source-password-file={}", password.display())];
         let target = forwarder(ctx, &etcd, &credentials.clone().map(|flag| format!("--kvorum-{flag}"))).await;

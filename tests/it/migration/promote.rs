@@ -98,7 +98,9 @@ fn promotion_takes_leases_and_auth_and_tolerates_only_expiries() {
         migrate.flags += " --source-user=root";
         migrate.environment = vec![("KVORUM_SOURCE_PASSWORD".into(), "wrong-secret".into())];
         migrate.spawn("follow").assert_fails(SourceDenied, "authentication failed").await;
-        std::fs::write(ctx.dir().join("password"), "secret\n").unwrap();
+        // As Windows PowerShell saves it.
+        let password = Vec::from_iter("\u{feff}secret\r\n".encode_utf16().flat_map(u16::to_le_bytes));
+        std::fs::write(ctx.dir().join("password"), password).unwrap();
         let follower = migrate.follow("--source-password-file=password");
         migrate.environment[0].1 = "secret".into();
         follower.wait_for_revision(4).await;

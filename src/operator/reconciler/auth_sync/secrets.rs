@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use kvorum_api::{AuthMethod, AuthUser, PasswordSecretRef};
 use kvorum_client::{Credential, CredentialHashes, ServiceRole};
+use kvorum_core::text::decode;
 use kvorum_planner::auth::{self, BACKUP_KEY, HASHES_KEY, OPERATOR_KEY};
 use kvorum_planner::connection::import_source;
 use kvorum_planner::observed::Observed;
@@ -36,9 +37,10 @@ impl<P: Platform> AuthSync<'_, P> {
     pub(super) async fn ensure_credential(&self, observed: &Observed, is_synced: bool) -> Result<(), String> {
         let name = auth::credentials_secret_name(&observed.cluster.name);
         let complete = |data: &mut SecretData| {
-            let is_stored = text(data, HASHES_KEY).lines().any(|line| line == CredentialHashes::REQUIRE_AUTH);
+            let hashes = text(data, HASHES_KEY);
+            let is_stored = hashes.lines().any(|line| line == CredentialHashes::REQUIRE_AUTH);
             let stored = data.contains_key(HASHES_KEY).then_some(is_stored);
-            let mut lines = text(data, HASHES_KEY).split_inclusive('\n');
+            let mut lines = hashes.split_inclusive('\n');
             let listed = lines.find(|line| line.starts_with(CredentialHashes::DECLARED_USERS));
             let users = match observed.spec.paused {
                 true => listed.map(str::to_owned),
@@ -140,8 +142,8 @@ fn describe(error: PlatformError) -> String {
     format!("failed to {}", chain(&error))
 }
 
-fn text<'a>(data: &'a SecretData, key: &str) -> &'a str {
-    data.get(key).and_then(|value| str::from_utf8(value).ok()).unwrap_or_default()
+fn text(data: &SecretData, key: &str) -> String {
+    data.get(key).map(|value| decode(value).lossy()).unwrap_or_default()
 }
 
 /// Replaces missing, invalid and duplicate tokens, and derives the hashes.
@@ -158,14 +160,18 @@ fn complete_credentials(data: &mut SecretData, requires_auth: bool) {
     }
 }
 
+/// The password is not decoded, because applications that mount the Secret send its exact bytes.
 fn parse_password(
     data: &SecretData,
     PasswordSecretRef { name, key }: &PasswordSecretRef,
 ) -> Result<String, String> {
-    match text(data, key) {
-        _ if !data.contains_key(key) => Err(format!("Secret {name} has no key {key}; add it")),
-        password if (1..=PASSWORD_BYTES_MAX).contains(&password.len()) => Ok(password.to_owned()),
-        _ => Err(format!("key {key} of Secret {name} must hold 1 to {PASSWORD_BYTES_MAX} bytes of UTF-8")),
+    let value = data.get(key).ok_or_else(|| format!("Secret {name} has no key {key}; add it"))?;
+    match str::from_utf8(value) {
+        Ok(password) if (1..=PASSWORD_BYTES_MAX).contains(&password.len()) => Ok(password.to_owned()),
+        _ => Err(format!(
+            "key {key} of Secret {name} must hold 1 to {PASSWORD_BYTES_MAX} bytes of UTF-8; if it comes from a file, \
+             save that as UTF-8 without a byte order mark"
+        )),
     }
 }
 
@@ -191,11 +197,20 @@ mod tests {
     }
 
     #[test]
+    fn a_token_with_a_byte_order_mark_is_kept() {
+        let token = generate();
+        let mut data = SecretData::from([(BACKUP_KEY.to_owned(), format!("\u{feff}{token}\r\n").into())]);
+        complete_credentials(&mut data, false);
+        assert_eq!(data[BACKUP_KEY], token.as_bytes());
+    }
+
+    #[test]
     fn a_password_is_used_verbatim_or_rejected() {
         let location = PasswordSecretRef::new("app".to_owned());
         let parse =
             |key: &str, value: &[u8]| parse_password(&[(key.to_owned(), value.to_vec())].into(), &location);
         assert_eq!(parse("password", b" a:$(b)\n").unwrap(), " a:$(b)\n");
+        assert_eq!(parse("password", b"\xef\xbb\xbfa").unwrap(), "\u{feff}a");
         assert_eq!(parse("other", b"a").unwrap_err(), "Secret app has no key password; add it");
         for invalid in [&[][..], &[0xff], &[b'a'; 73]] {
             assert!(parse("password", invalid).unwrap_err().contains("1 to 72 bytes"));

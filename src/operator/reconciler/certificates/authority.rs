@@ -1,7 +1,7 @@
 //! The operator's own CAs: one for peers, and one for servers and clients. All keys are ECDSA P-256.
 
 use kvorum_api::TlsSpec;
-use kvorum_tls::{Bundle, Usage};
+use kvorum_tls::{Bundle, Usage, decode_pem};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
     KeyPair, KeyUsagePurpose,
@@ -95,7 +95,8 @@ pub(super) fn renew_ca(
     spec: &TlsSpec,
     now: i64,
 ) -> Result<Bundle, rcgen::Error> {
-    let text = |key: &str| stored.and_then(|secret| secret.text(key)).unwrap_or_default().to_owned();
+    let text =
+        |key: &str| stored.and_then(|secret| decode_pem(secret.data.get(key)?).ok()).unwrap_or_default();
     let lifetime = i64::from(spec.ca_validity_days) * DAY;
     let ca = Bundle { certificate: text(certificate), key: text(key), ca: text(certificate) };
     let is_fresh = verify_cached(&ca, &[], now).is_ok_and(|ca| ca.not_after - now > lifetime / 3);

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kvorum_tls::Bundle;
+use kvorum_tls::{Bundle, decode_pem};
 use serde::{Deserialize, Serialize};
 
 use super::profile::Role;
@@ -90,14 +90,37 @@ fn keys(role: Role) -> [String; 3] {
     [".crt", ".key", "-ca.crt"].map(|suffix| format!("{}{suffix}", role.name()))
 }
 
-/// Reads the certificate, key and CAs under `keys`, or returns the first key that is missing or empty.
-pub(super) fn read_bundle<K: AsRef<str>>(secret: &Secret, keys: [K; 3]) -> Result<Bundle, K> {
-    let [certificate, key, ca] =
-        keys.map(|key| secret.text(key.as_ref()).filter(|pem| !pem.is_empty()).map(str::to_owned).ok_or(key));
+/// Reads the certificate, key and CAs under `keys`, or returns the problem of the first unusable one.
+///
+/// The bundle is plain UTF-8, so the Secrets that are derived from it also work for clients that read nothing else.
+pub(super) fn read_bundle<K: AsRef<str>>(secret: &Secret, keys: [K; 3]) -> Result<Bundle, String> {
+    let [certificate, key, ca] = keys.map(|key| {
+        let key = key.as_ref();
+        match secret.data.get(key) {
+            Some(pem) if !pem.is_empty() => decode_pem(pem).map_err(|problem| format!("key {key} {problem}")),
+            _ => Err(format!("key {key} is missing or is not PEM; add it")),
+        }
+    });
     Ok(Bundle { certificate: certificate?, key: key?, ca: ca? })
 }
 
 pub(super) fn bundle_data(bundle: &Bundle, keys: [impl Into<String>; 3]) -> SecretData {
     let values = [&bundle.certificate, &bundle.key, &bundle.ca].map(|pem| pem.clone().into_bytes());
     keys.map(Into::into).into_iter().zip(values).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_secret_from_windows_gives_plain_text() {
+        let marked = "\u{feff}first\r\n\u{feff}second\r\n";
+        let utf_16 = Vec::from_iter(marked.encode_utf16().flat_map(u16::to_le_bytes));
+        for value in [marked.as_bytes(), &utf_16] {
+            let data = TLS_KEYS.map(|key| (key.to_owned(), value.to_vec())).into();
+            let bundle = read_bundle(&Secret { data, ..Secret::default() }, TLS_KEYS).unwrap();
+            assert_eq!([bundle.certificate, bundle.key, bundle.ca], ["first\r\nsecond\r\n"; 3]);
+        }
+    }
 }

@@ -88,8 +88,7 @@ impl<P: Platform> Context<'_, P> {
         let secret = secret.ok_or_else(|| {
             missing("the Secret does not exist; create it with tls.crt, tls.key and ca.crt")
         })?;
-        let bundle = read_bundle(&secret, TLS_KEYS)
-            .map_err(|key| missing(&format!("key {key} is missing or is not PEM; add it")))?;
+        let bundle = read_bundle(&secret, TLS_KEYS).map_err(|problem| missing(&problem))?;
         profile.check(name, &bundle, self.now).map(|()| bundle).map_err(|fault| self.advise(profile, fault))
     }
 

@@ -23,8 +23,9 @@ use kvorum_bootstrap::BootstrapFlags;
 use kvorum_client::Names;
 use kvorum_core::feature::FeatureLevel;
 use kvorum_core::flags::{self, Asked, HostUrl, Note, Settings};
+use kvorum_core::text::{self, Text};
 use kvorum_core::types::{ETCD_VERSION, KVORUM_VERSION};
-use kvorum_core::yaml::{self, InvalidBytes};
+use kvorum_core::yaml;
 use kvorum_telemetry::logs;
 use logging::{audit_log, log_options};
 use notes::{Advice, DEPRECATIONS, log_advice, log_note};
@@ -267,7 +268,9 @@ impl Config {
             Asked::Start(settings) => Config::from_settings(&settings),
             Asked::StartFromFile(path) => {
                 let unreadable = |error| NotStarted::Invalid(format!("open {path}: {error}"));
-                let text = yaml::read_file(path.as_ref(), InvalidBytes::Refuse).map_err(unreadable)?;
+                let text = text::read(path.as_ref(), yaml::FILE_BYTES_MAX)
+                    .and_then(Text::strict)
+                    .map_err(unreadable)?;
                 let mut settings = flags::from_file(&text)?;
                 flags::read_beside_file(&mut settings, &argv, &environment)?;
                 let mut config = Config::from_settings(&settings)?;

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use kvorum_client::{Client, Identity, Names, Timeouts, Tls, User};
 use kvorum_core::flags::Settings;
+use kvorum_core::text::{self, BYTE_ORDER_MARK};
 use kvorum_core::transfer::config_file;
 
 use crate::rpc::SourceConnector;
@@ -110,11 +111,12 @@ impl Connection {
         }
         let Some((name, path)) = &self.user else { return Ok(client) };
         let read = |flag: &str, path: &str| {
-            std::fs::read_to_string(path).map_err(|error| format!("cannot read --{flag}={path}: {error}"))
+            text::read_password(path.as_ref())
+                .map_err(|error| format!("cannot read --{flag}={path}: {error}"))
         };
         let name = if self.user_in_file { read("kvorum-source-user-file", name)? } else { name.clone() };
         let password = read("kvorum-source-password-file", path)?;
-        let line = |text: &str| text.trim_end_matches(['\r', '\n']).to_owned();
-        Ok(client.as_user(User { name: line(&name), password: line(&password) }))
+        let name = name.trim_start_matches(BYTE_ORDER_MARK).trim_end_matches(['\r', '\n']).to_owned();
+        Ok(client.as_user_ignoring_mark(User { name, password }))
     }
 }

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use crate::yaml::{self, InvalidBytes, Node};
+use crate::text::{self, Text};
+use crate::yaml::{self, Node};
 
 const TEXTS: [&str; 5] = ["endpoints", "user", "source-endpoints", "source-server-name", "source-user"];
 const PATHS: [&str; 10] = [
@@ -23,7 +24,8 @@ const PATHS: [&str; 10] = [
 pub type Values = BTreeMap<&'static str, String>;
 
 pub fn read(path: &Path) -> Result<Values, String> {
-    let text = yaml::read_file(path, InvalidBytes::Refuse).map_err(|error| error.to_string())?;
+    let text =
+        text::read(path, yaml::FILE_BYTES_MAX).and_then(Text::strict).map_err(|error| error.to_string())?;
     parse(&text, path.parent().unwrap_or(path))
 }
 

@@ -13,9 +13,6 @@ mod scalar;
 mod tests;
 
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::{self, Read};
-use std::path::Path;
 use std::rc::Rc;
 
 use granit_parser::{ErrorKind, Event, Parser, StrInput};
@@ -24,6 +21,8 @@ pub use scalar::Scalar;
 const MIB: usize = 1 << 20;
 /// Maximum size of a file, and of its scalars after alias expansion. Kubernetes limits requests to the same.
 const BYTES_MAX: usize = 3 * MIB;
+/// The limit with which to [read](crate::text::read) a YAML file.
+pub const FILE_BYTES_MAX: u64 = BYTES_MAX as u64;
 /// Maximum nesting of maps and lists after alias expansion.
 const DEPTH_MAX: usize = 128;
 /// Maximum number of keys and values in a file after alias expansion.
@@ -75,38 +74,6 @@ pub enum Error {
     TooComplex { line: usize },
 }
 
-/// What to do with bytes that are not valid in the file's encoding.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum InvalidBytes {
-    /// Return an error, as etcd does.
-    Refuse,
-    /// Substitute U+FFFD, as kubectl does.
-    Replace,
-}
-
-/// Reads a UTF-8 file, or a UTF-16 file with a byte order mark. Stops reading at the size limit.
-pub fn read_file(path: &Path, invalid: InvalidBytes) -> io::Result<String> {
-    let mut bytes = Vec::new();
-    File::open(path)?.take(BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
-    decode(&bytes, invalid).map_err(io::Error::other)
-}
-
-fn decode(bytes: &[u8], invalid: InvalidBytes) -> Result<String, Error> {
-    if bytes.len() > BYTES_MAX {
-        return Err(Error::TooLarge);
-    }
-    let (text, encoding, replaced) = encoding_rs::UTF_8.decode(bytes);
-    let is_invalid =
-        |c| c == '\0' || c == char::REPLACEMENT_CHARACTER && replaced && invalid == InvalidBytes::Refuse;
-    match text.find(is_invalid) {
-        Some(at) => Err(Error::Syntax {
-            line: text[..at].split('\n').count(),
-            problem: format!("not {} text; save the file as UTF-8", encoding.name()),
-        }),
-        None => Ok(text.into_owned()),
-    }
-}
-
 /// Parses the documents of `text` one at a time. The iterator ends after the first error.
 pub fn documents(text: &str) -> impl Iterator<Item = Result<Node, Error>> {
     let options = granit_parser::options! {
@@ -115,12 +82,27 @@ pub fn documents(text: &str) -> impl Iterator<Item = Result<Node, Error>> {
     };
     let parser = Parser::new_from_str_with_options(text, options);
     let mut loader = Some(Loader { parser, anchors: BTreeMap::new(), line: 1, nodes: 0, bytes: 0 });
+    let checked = check_text(text);
     std::iter::from_fn(move || {
         let mut active = loader.take()?;
-        let document = if text.len() > BYTES_MAX { Err(Error::TooLarge) } else { active.read_document() };
+        let document = checked.clone().and_then(|()| active.read_document());
         loader = matches!(document, Ok(Some(_))).then_some(active);
         document.map_err(|error| mention_no_break_space(error, text)).transpose()
     })
+}
+
+fn check_text(text: &str) -> Result<(), Error> {
+    if text.len() > BYTES_MAX {
+        return Err(Error::TooLarge);
+    }
+    // UTF-16 without a byte order mark has a NUL in each ASCII character.
+    match text.lines().position(|line| line.contains('\0')) {
+        Some(index) => Err(Error::Syntax {
+            line: index + 1,
+            problem: "not UTF-8 text; save the file as UTF-8".to_owned(),
+        }),
+        None => Ok(()),
+    }
 }
 
 /// Text pasted from a web page often has no-break spaces, which look like spaces but separate nothing.

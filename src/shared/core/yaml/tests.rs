@@ -72,18 +72,10 @@ fn limits_apply_after_alias_expansion() {
         assert_eq!(parse(&text), Err(Error::TooComplex { line: 1 }));
     }
     assert_eq!(parse(&"#".repeat(BYTES_MAX + 1)), Err(Error::TooLarge));
-    let endless = read_file(Path::new("/dev/zero"), InvalidBytes::Refuse).expect_err("too large");
-    assert_eq!(endless.to_string(), "the file exceeds the limit of 3 MiB");
 }
 
 #[test]
-fn byte_order_mark_selects_the_encoding() {
-    for bytes in [&b"\xc3\xa9"[..], b"\xef\xbb\xbf\xc3\xa9", b"\xff\xfe\xe9\0", b"\xfe\xff\0\xe9"] {
-        assert_eq!(decode(bytes, InvalidBytes::Refuse).as_deref(), Ok("é"));
-    }
-    assert_eq!(decode(b"#\xe9", InvalidBytes::Replace).as_deref(), Ok("#\u{fffd}"));
-    for bytes in [b"\n#\xe9", b"\n\0a"] {
-        let error = decode(bytes, InvalidBytes::Refuse).expect_err("not UTF-8");
-        assert_eq!(error.to_string(), "line 2: not UTF-8 text; save the file as UTF-8");
-    }
+fn a_nul_does_not_end_the_text() {
+    let error = parse("a: 1\n\0b: 2").unwrap_err();
+    assert_eq!(error.to_string(), "line 2: not UTF-8 text; save the file as UTF-8");
 }

@@ -10,9 +10,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use aws_lc_rs::hmac::{HMAC_SHA256, Key, Tag, sign};
+use kvorum_core::text;
 use kvorum_core::transfer::FailureReason as Reason;
 
-use super::read_key_file;
 use crate::error::Result;
 
 const SECRET_BYTES_MIN: usize = 32;
@@ -29,7 +29,7 @@ struct Derived {
 }
 
 impl DigestKey {
-    fn new(secret: &[u8]) -> Self {
+    pub(super) fn new(secret: &[u8]) -> Self {
         let secret = Key::new(HMAC_SHA256, secret);
         let derive = |name: &[u8]| Key::new(HMAC_SHA256, sign(&secret, name).as_ref());
         let id = hex::encode(&sign(&secret, b"id").as_ref()[..8]);
@@ -54,9 +54,10 @@ impl DigestKey {
         })
     }
 
-    /// Surrounding white space is ignored, because copies of a Secret often differ in a final newline.
+    /// Surrounding white space is ignored, because copies of a Secret often differ in a final newline. The file is not
+    /// decoded, because it may hold random bytes.
     fn read_file(path: &Path) -> io::Result<Self> {
-        match read_key_file(path, SECRET_BYTES_MAX)?.trim_ascii() {
+        match text::read_bytes(path, SECRET_BYTES_MAX)?.trim_ascii() {
             secret if secret.len() >= SECRET_BYTES_MIN => Ok(Self::new(secret)),
             _ => Err(io::Error::other(format!("it needs at least {SECRET_BYTES_MIN} bytes"))),
         }

@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use age::stream::StreamReader;
 use age::{DecryptError, Decryptor, Identity};
+use kvorum_core::text;
 use kvorum_core::transfer::{FailureReason as Reason, TransferError};
 
-use super::{abbreviate, has_private_key, key_lines, read_key_file};
+use super::{abbreviate, has_private_key, key_lines};
 use crate::error::Result;
 
-const FILE_BYTES_MAX: u64 = 1 << 20;
 /// More would not fit in a message.
 const LISTED_MAX: usize = 5;
 
@@ -30,8 +30,8 @@ impl Identities {
                 let message = "--identity-file: the value is a private key; name the file that holds it";
                 return Err(Reason::InvalidArgument.error(message));
             }
-            let text = read_key_file(path.as_ref(), FILE_BYTES_MAX).map_err(|error| error.to_string());
-            let keys = text.and_then(|text| parse(&String::from_utf8_lossy(&text)));
+            let text = text::read(path.as_ref(), text::SECRET_BYTES_MAX).map_err(|error| error.to_string());
+            let keys = text.and_then(|text| parse(&text.lossy()));
             identities.extend(keys.map_err(|problem| {
                 Reason::InvalidArgument.error(format!(
                     "--identity-file={path}: {problem}; name a file that age-keygen wrote, without a passphrase"

@@ -14,8 +14,7 @@ mod digest_key;
 mod identities;
 mod recipients;
 
-use std::fs::File;
-use std::io::{self, Read};
+use std::io;
 use std::path::Path;
 
 pub(crate) use digest_key::DigestKey;
@@ -90,18 +89,9 @@ fn temporary_key_warning(cause: &io::Error) -> String {
     )
 }
 
-/// Reads a file or a pipe of at most `bytes_max` bytes.
-fn read_key_file(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    if File::open(path)?.take(bytes_max + 1).read_to_end(&mut bytes)? as u64 > bytes_max {
-        return Err(io::Error::other(format!("it has more than {bytes_max} bytes")));
-    }
-    Ok(bytes)
-}
-
-/// Returns the numbered lines of a key file, without comments, empty lines and a byte order mark.
+/// Returns the numbered lines of a key file, without comments and empty lines.
 fn key_lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
-    let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
+    let lines = text.lines().map(str::trim);
     (1..).zip(lines).filter(|(_, line)| !line.is_empty() && !line.starts_with('#'))
 }
 
@@ -119,9 +109,9 @@ pub(crate) mod tests {
 
     use super::*;
 
-    fn file_with(text: &str) -> tempfile::NamedTempFile {
+    fn file_with(contents: impl AsRef<[u8]>) -> tempfile::NamedTempFile {
         let mut file = tempfile::NamedTempFile::new().unwrap();
-        file.write_all(text.as_bytes()).unwrap();
+        file.write_all(contents.as_ref()).unwrap();
         file
     }
 
@@ -200,19 +190,37 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_key_file_may_have_a_byte_order_mark() {
-        let (private, public) = generate();
-        let file = file_with(&format!("\u{feff}{public}\r\n"));
-        let recipients = Keys::read_recipients(&file.path().display().to_string()).unwrap();
-        let identities = read_identities(&format!("\u{feff}{private}")).unwrap();
-        assert_eq!(identities.matching(&recipients), [&public]);
+    fn key_files_from_windows_work_when_concatenated() {
+        let pairs = [generate(), generate()];
+        let as_utf_16 = |text: String| Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes));
+        for encode in [String::into_bytes, as_utf_16] {
+            let save =
+                |keys: [&String; 2]| file_with(keys.map(|key| encode(format!("\u{feff}{key}\r\n"))).concat());
+            let private = save([&pairs[0].0, &pairs[1].0]);
+            let public = save([&pairs[0].1, &pairs[1].1]);
+            let recipients = Keys::read_recipients(&public.path().display().to_string()).unwrap();
+            let identities = Identities::read(&[private.path().display().to_string()]).unwrap();
+            assert_eq!(identities.matching(&recipients), [&pairs[0].1, &pairs[1].1]);
+        }
+    }
+
+    /// Decoding would change the key of stored digests.
+    #[test]
+    fn a_digest_key_is_bytes() {
+        for start in [&b"\xef\xbb\xbf"[..], b"\xff\xfe", b"\x80"] {
+            let secret = [start, &[b'k'; 64]].concat();
+            assert_eq!(
+                DigestKey::read(file_with(&secret).path()).unwrap().id(),
+                DigestKey::new(&secret).id()
+            );
+        }
     }
 
     /// Stored digests must stay comparable.
     #[test]
     fn the_keyed_digests_are_stable_and_ignore_a_final_newline() {
         for end in ["", "\n"] {
-            let key = DigestKey::read(file_with(&format!("{}{end}", "k".repeat(32))).path()).unwrap();
+            let key = DigestKey::read(file_with(format!("{}{end}", "k".repeat(32))).path()).unwrap();
             let digests = [key.id().to_owned(), hex::encode(&key.of_key(b"a").as_ref()[..8])];
             assert_eq!(digests, ["eea7016e2ed8ebe4", "e5739a809e8dfe90"]);
         }

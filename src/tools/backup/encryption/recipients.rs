@@ -7,16 +7,16 @@ use std::sync::Arc;
 
 use age::stream::StreamWriter;
 use age::{EncryptError, Encryptor, Recipient};
+use kvorum_core::text;
 use kvorum_core::transfer::{FailureReason as Reason, TransferError};
 
-use super::{has_private_key, key_lines, read_key_file};
+use super::{has_private_key, key_lines};
 use crate::error::Result;
 
 /// Each recipient adds to the header of every segment: 100 bytes, or 1.6 kB if it is post-quantum.
 const RECIPIENTS_MAX: usize = 20;
 /// The length of an X25519 recipient.
 const SHOWN_CHARS_MAX: usize = 62;
-const FILE_BYTES_MAX: u64 = 1 << 20;
 
 type Shared = Arc<dyn Recipient + Send + Sync>;
 
@@ -77,8 +77,8 @@ pub(super) fn read_file(path: &str) -> Result<Vec<String>> {
         return Err(refuse("", "the value is a private key".to_owned()));
     }
     let refuse = |problem| refuse(&format!("={path}"), problem);
-    let bytes = read_key_file(path.as_ref(), FILE_BYTES_MAX).map_err(|error| refuse(error.to_string()))?;
-    let text = String::from_utf8_lossy(&bytes);
+    let text =
+        text::read(path.as_ref(), text::SECRET_BYTES_MAX).map_err(|error| refuse(error.to_string()))?.lossy();
     let keys = key_lines(&text).map(|(number, line)| {
         let kind = if has_private_key(line) { "a private key" } else { "not an age public key" };
         parse_one(line).map(|(name, _)| name).map_err(|_| refuse(format!("line {number} is {kind}")))

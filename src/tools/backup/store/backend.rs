@@ -24,7 +24,7 @@ pub(super) struct Backend {
 struct Current {
     objects: Arc<dyn ObjectStore>,
     quirks: Quirks,
-    credential_file: Option<Vec<u8>>,
+    credential_file: Option<String>,
 }
 
 impl Backend {

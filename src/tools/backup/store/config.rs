@@ -6,11 +6,12 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kvorum_core::text::{self, BYTE_ORDER_MARK};
 use kvorum_core::transfer::{FailureReason as Reason, Provider, StoreUrl, check_endpoint, check_name};
 use kvorum_tls::WebTrust;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, Checksum};
 use object_store::azure::MicrosoftAzureBuilder;
-use object_store::gcp::GoogleCloudStorageBuilder;
+use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::prefix::PrefixStore;
@@ -98,9 +99,13 @@ impl StoreConfig {
         format!("/{}", self.url.prefix).into()
     }
 
-    /// Returns the provider's non-empty variables. Values are trimmed, because Secrets often end with a newline.
+    /// Returns the provider's non-empty variables. Values are trimmed, because a Secret that was made from a file often
+    /// ends with a newline, and may begin with a byte order mark.
     fn variables(&self) -> impl Iterator<Item = (&str, &str)> {
-        let variables = self.environment.iter().map(|(name, value)| (name.as_str(), value.trim()));
+        let variables = self
+            .environment
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.trim_start_matches(BYTE_ORDER_MARK).trim()));
         variables.filter(|(_, value)| !value.is_empty()).filter(|(name, _)| match self.url.provider {
             Provider::S3 => name.starts_with("AWS_"),
             Provider::Gcs => name.starts_with("GOOGLE_"),
@@ -173,8 +178,22 @@ impl StoreConfig {
         )))
     }
 
-    pub(super) fn read_credential_file(&self) -> Option<Vec<u8>> {
-        std::fs::read(self.variable(GOOGLE_KEY_FILE)?).ok()
+    pub(super) fn read_credential_file(&self) -> Option<String> {
+        Some(text::read(self.variable(GOOGLE_KEY_FILE)?.as_ref(), text::SECRET_BYTES_MAX).ok()?.lossy())
+    }
+
+    /// Passes a service account's key file as text, because the library reads only plain UTF-8. The library takes other
+    /// credentials only by their path, and reports an unusable file.
+    fn add_google_key(&self, builder: GoogleCloudStorageBuilder) -> GoogleCloudStorageBuilder {
+        let preferred = [GoogleConfigKey::ServiceAccount, GoogleConfigKey::ServiceAccountKey];
+        if preferred.iter().any(|key| builder.get_config_value(key).is_some()) {
+            return builder;
+        }
+        let key = self.read_credential_file().unwrap_or_default();
+        match serde_json::from_str::<serde_json::Value>(&key) {
+            Ok(json) if json["type"] == "service_account" => builder.with_service_account_key(key),
+            _ => builder,
+        }
     }
 
     fn is_amazon(&self) -> bool {
@@ -219,7 +238,7 @@ impl StoreConfig {
                     GoogleCloudStorageBuilder::new().with_client_options(options).with_http_connector(http);
                 let flags = [("base_url", &self.endpoint)];
                 let builder = self.configure(builder, GoogleCloudStorageBuilder::with_config, &flags);
-                Box::new(builder.with_bucket_name(bucket).with_retry(retry).build()?)
+                Box::new(self.add_google_key(builder).with_bucket_name(bucket).with_retry(retry).build()?)
             }
             Provider::Azure => {
                 let builder =
@@ -319,6 +338,12 @@ pub(super) mod tests {
                 .map(|(name, value)| (name.to_string(), value.to_string()))
                 .collect(),
         }
+    }
+
+    #[test]
+    fn a_variable_may_come_from_a_file_that_windows_saved() {
+        let config = config("s3://b", &[("AWS_ACCESS_KEY_ID", "\u{feff}id\r\n")]);
+        assert_eq!(config.variable("AWS_ACCESS_KEY_ID"), Some("id"));
     }
 
     #[test]

@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use kvorum_client::Client;
+use kvorum_core::text;
 use kvorum_core::transfer::check::{Finding, Hazard};
 use kvorum_core::transfer::config_file;
 use kvorum_migrate::Migration;
 
 use super::source;
 use crate::cli::Flags;
-use crate::fail::{Failure, describe_io};
+use crate::fail::Failure;
 use crate::globals::{self, Globals, log_line};
 use crate::print::Format;
 use crate::{Session, accept, say};
@@ -25,10 +26,9 @@ fn apply_config_file(Session { flags, environment, endpoints, .. }: &mut Session
     for (key, value) in config_file::read(path.as_ref()).map_err(invalid)? {
         let (flag, value) = match key {
             "password-file" => {
-                let text = std::fs::read_to_string(&value).map_err(|error| {
-                    invalid(format!("cannot read {key} {value}: {}", describe_io(&error)))
-                })?;
-                ("password", text.trim_end_matches(['\r', '\n']).to_owned())
+                let password = text::read_password(value.as_ref())
+                    .map_err(|error| invalid(format!("cannot read {key} {value}: {error}")))?;
+                ("password", password)
             }
             _ => (key, value),
         };

@@ -1,10 +1,11 @@
 //! Reads the `--source-` flags. The source never gets the target's certificates or credentials.
 
 use kvorum_client::{Client, Identity, ImportKey, Tls, User};
+use kvorum_core::text::{self, BYTE_ORDER_MARK};
 
 use crate::Session;
 use crate::cli::Flags;
-use crate::fail::{Failure, describe_io};
+use crate::fail::Failure;
 use crate::globals::Globals;
 use crate::security::{Credentials, Security};
 
@@ -29,10 +30,10 @@ pub(super) fn add_import_key(session: &Session, target: Client) -> Result<Client
     let key = match (read_user(session)?, session.flags.non_empty("source-key")) {
         (Some(user), _) => ImportKey::derive(&user.name, user.password.as_bytes()),
         (None, Some(path)) => {
-            let cannot_read = |error| {
-                Failure::bad_args(format!("cannot read --source-key={path}: {}", describe_io(&error)))
-            };
-            ImportKey::derive("", &std::fs::read(path).map_err(cannot_read)?)
+            // The standby has stored a hash of the key that these exact bytes give.
+            let bytes = text::read_bytes(path.as_ref(), text::SECRET_BYTES_MAX)
+                .map_err(|error| Failure::bad_args(format!("cannot read --source-key={path}: {error}")))?;
+            ImportKey::derive("", &bytes)
         }
         (None, None) => return Ok(target),
     };
@@ -78,9 +79,10 @@ fn read_tls(flags: &Flags) -> Result<Tls, Failure> {
 
 fn read_user(session: &Session) -> Result<Option<User>, Failure> {
     let name = session.flags.non_empty("source-user").unwrap_or(session.variable(USER_VARIABLE));
+    let name = name.trim_start_matches(BYTE_ORDER_MARK);
     let password = match session.flags.non_empty("source-password-file") {
-        Some(path) => std::fs::read_to_string(path).map_err(|error| {
-            Failure::bad_args(format!("cannot read --source-password-file={path}: {}", describe_io(&error)))
+        Some(path) => text::read_password(path.as_ref()).map_err(|error| {
+            Failure::bad_args(format!("cannot read --source-password-file={path}: {error}"))
         })?,
         None => session.variable(PASSWORD_VARIABLE).to_owned(),
     };

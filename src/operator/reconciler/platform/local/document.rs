@@ -4,7 +4,8 @@
 use std::path::{Path, PathBuf};
 
 use kvorum_api::{KvorumCluster, KvorumClusterSpec, KvorumClusterStatus};
-use kvorum_core::yaml::{self, InvalidBytes};
+use kvorum_core::text::{self, Text};
+use kvorum_core::yaml;
 use kvorum_planner::validate::{Invalid, document_with_status, empty_protections};
 
 /// The watched manifest.
@@ -26,7 +27,12 @@ impl Document {
 
     /// Returns whether the text has changed since it was last read.
     pub(super) fn changed(&self) -> bool {
-        yaml::read_file(&self.path, InvalidBytes::Replace).ok() != self.last_text
+        self.read_text().ok() != self.last_text
+    }
+
+    /// Replaces invalid bytes, as kubectl does.
+    fn read_text(&self) -> std::io::Result<String> {
+        text::read(&self.path, yaml::FILE_BYTES_MAX).map(Text::lossy)
     }
 
     /// Reads the manifest, and validates it as an update of the name and spec in `old`.
@@ -48,7 +54,7 @@ impl Document {
         old: Option<(&str, &KvorumClusterSpec)>,
         status: &KvorumClusterStatus,
     ) -> Result<KvorumCluster, Invalid> {
-        let read = yaml::read_file(&self.path, InvalidBytes::Replace);
+        let read = self.read_text();
         self.last_text = read.as_ref().ok().cloned();
         let text = read.map_err(|error| Invalid(vec![format!("cannot read the file: {error}")]))?;
         let cluster = document_with_status(&text, old.map(|(_, spec)| spec), status)?;

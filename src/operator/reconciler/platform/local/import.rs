@@ -9,6 +9,7 @@ use std::{fs, io};
 use jiff::Timestamp;
 use kvorum_api::ConditionReason::{ImportFailed, SourceInvalid};
 use kvorum_api::{Bootstrap, ImportFailure};
+use kvorum_core::text;
 use kvorum_planner::helper::{Failure, HelperReason, result_state};
 use kvorum_planner::import::{Job, JobKind, JobRequest, JobState, Jobs, failure, job_kinds};
 use kvorum_planner::in_place::job_source;
@@ -158,10 +159,7 @@ pub(super) fn arguments(access: &Access, secrets: &Path) -> Vec<String> {
 /// Resolves the variables as a kubelet would, but drops the newline that editors add to a file.
 fn environment(access: &Access, secrets: &Path) -> io::Result<Vec<(String, String)>> {
     let explain = |path: &Path, error: io::Error| io::Error::other(format!("{}: {error}", path.display()));
-    let read = |path: &Path| match fs::read_to_string(path) {
-        Ok(value) => Ok(value.trim_end_matches(['\r', '\n']).to_owned()),
-        Err(error) => Err(explain(path, error)),
-    };
+    let read = |path: &Path| text::read_password(path).map_err(|error| explain(path, error));
     let mut variables = Vec::new();
     for secret in access.env_from.iter().filter_map(|source| source.secret_ref.as_ref()) {
         let directory = secrets.join(&secret.name);

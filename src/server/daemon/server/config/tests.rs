@@ -101,7 +101,10 @@ fn settings_that_do_not_go_together() {
             "--force-new-cluster cannot be used with --kvorum-managed-membership because it would split \
              the cluster; use the operator's quorum-loss recovery (spec.recovery)",
         ),
-        ("--config-file /does/not/exist", "open /does/not/exist: No such file or directory (os error 2)"),
+        (
+            "--config-file /does/not/exist",
+            "open /does/not/exist: No such file or directory (os error 2); check the path",
+        ),
     ] {
         let error = load(line).expect_err(line);
         assert_eq!((error.exit_code(), error.to_string().as_str()), (1, text), "{line}");

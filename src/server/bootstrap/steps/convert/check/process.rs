@@ -10,7 +10,8 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use kvorum_core::flags::{self, Asked, Settings};
-use kvorum_core::yaml::{self, InvalidBytes};
+use kvorum_core::text::{self, Text};
+use kvorum_core::yaml;
 use kvorum_tls::{Acceptor, AllowedNames, KeyPairFiles, Protocols, ServerOptions, Workers};
 
 use super::{Checked, ConversionVerdict, failed, unknown};
@@ -47,7 +48,8 @@ impl Process {
             Asked::Start(settings) => *settings,
             Asked::StartFromFile(path) => {
                 let path = resolve(&directory, &path);
-                let text = yaml::read_file(&path, InvalidBytes::Refuse)
+                let text = text::read(&path, yaml::FILE_BYTES_MAX)
+                    .and_then(Text::strict)
                     .map_err(|error| cannot_read(&path, error))?;
                 flags::from_file(&text).map_err(refused)?
             }

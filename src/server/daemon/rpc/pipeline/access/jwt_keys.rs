@@ -1,7 +1,7 @@
 //! Loads JWT keys and maps the sign methods of RFC 7518 to AWS-LC's algorithms.
 //!
 //! A private key is PEM in PKCS #8, PKCS #1 or SEC 1 form. A public key is a PEM certificate, SubjectPublicKeyInfo
-//! or PKCS #1 key. An HMAC secret is the whole file.
+//! or PKCS #1 key. An HMAC secret is every byte of the file.
 
 use aws_lc_rs::hmac;
 use aws_lc_rs::rand::SystemRandom;
@@ -147,7 +147,8 @@ impl KeyType {
 
     /// Returns the key in the form that AWS-LC verifies with.
     fn parse_public(self, pem: &[u8]) -> Option<Vec<u8>> {
-        let pem = x509_parser::pem::Pem::iter_from_buffer(pem).next()?.ok()?;
+        let text = kvorum_tls::decode_pem(pem).ok()?;
+        let pem = x509_parser::pem::Pem::iter_from_buffer(text.as_bytes()).next()?.ok()?;
         let key = match (pem.parse_x509(), SubjectPublicKeyInfo::from_der(&pem.contents)) {
             (Ok(certificate), _) => certificate.public_key().subject_public_key.data.to_vec(),
             (_, Ok((_, info))) => info.subject_public_key.data.to_vec(),

@@ -1,11 +1,13 @@
 //! Parses `--auth-token`, `--auth-token-ttl`, `--bcrypt-cost` and `--kvorum-service-credentials-file`.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_client::CredentialHashes;
 use kvorum_core::flags::GoDuration;
+use kvorum_core::text;
 
 use super::jwt::Jwt;
 use super::jwt_keys::JwtKeys;
@@ -119,7 +121,10 @@ fn load_jwt(options: &mut BTreeMap<&str, &str>) -> Result<Jwt, String> {
     };
     let method = take("sign-method").unwrap_or_default();
     let [private, public] = ["priv-key", "pub-key"].map(|name| {
-        let read = |path| std::fs::read(path).map_err(|error| format!("cannot read {name}={path}: {error}"));
+        let read = |path: &str| {
+            text::read_bytes(Path::new(path), text::SECRET_BYTES_MAX)
+                .map_err(|error| format!("cannot read {name}={path}: {error}"))
+        };
         take(name).map(read).transpose()
     });
     Ok(Jwt::new(method, JwtKeys::load(method, private?.as_deref(), public?.as_deref())?, ttl))
@@ -144,6 +149,28 @@ mod tests {
             let error = AuthOptions::parse(flag, Duration::ZERO, 10, false).unwrap_err();
             assert!(error.contains(expected), "{flag}: {error}");
         }
+    }
+
+    #[test]
+    fn pem_keys_are_text_and_an_hmac_secret_is_bytes() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let load = |method: &str, option: &str, contents: &[u8]| {
+            std::fs::write(&file, contents).unwrap();
+            let path = file.path().to_str().unwrap();
+            load_jwt(&mut [("sign-method", method), (option, path)].into())
+        };
+        let pem = format!(
+            "\u{feff}{}",
+            include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../shared/tls/testdata/rsa.pem"))
+        );
+        let utf_16 = Vec::from_iter(pem.encode_utf16().flat_map(u16::to_le_bytes));
+        for contents in [pem.as_bytes(), &utf_16] {
+            for option in ["priv-key", "pub-key"] {
+                assert_eq!(load("RS256", option, contents).err(), None, "{option}");
+            }
+        }
+        // As text, this secret would be empty.
+        assert_eq!(load("HS256", "priv-key", b"\xff\xfe").err(), None);
     }
 
     #[test]

@@ -1,0 +1,105 @@
+//! The server and `kvorumctl` read files as Windows programs save them, and read pipes.
+
+use std::fs;
+use std::process::Command;
+
+use kvorum_client::ServiceRole;
+use kvorum_testkit::address::Address;
+use kvorum_testkit::cluster::{Cluster, ClusterConfig};
+use kvorum_testkit::context::kvorum_test;
+use kvorum_testkit::member::Member;
+
+use crate::story::{LIMIT, Step};
+use crate::tool::{Tool, assert_contains};
+
+/// Returns the text as Windows PowerShell saves it with `-Encoding utf8`.
+fn as_marked_utf_8(text: &str) -> Vec<u8> {
+    format!("\u{feff}{}", text.replace('\n', "\r\n")).into_bytes()
+}
+
+/// Returns the text as Windows PowerShell saves it with `>`.
+fn as_utf_16(text: &str) -> Vec<u8> {
+    str::from_utf8(&as_marked_utf_8(text)).unwrap().encode_utf16().flat_map(u16::to_le_bytes).collect()
+}
+
+#[test]
+fn a_member_and_its_client_use_files_from_windows_and_pipes() {
+    kvorum_test(LIMIT, async |ctx| {
+        for save in [as_marked_utf_8, as_utf_16] {
+            let address = Address::claim();
+            let ip = address.ip();
+            let directory = ctx.cluster_dir();
+            let write = |name: &str, text: &str| {
+                let path = directory.path.join(name);
+                fs::write(&path, save(text)).unwrap();
+                path.display().to_string()
+            };
+            let server = rcgen::generate_simple_self_signed([ip.to_string()]).unwrap();
+            let other = rcgen::generate_simple_self_signed(["other".to_owned()]).unwrap();
+            let token = "t".repeat(32);
+            write("server.crt", &server.cert.pem());
+            write("hashes", &ServiceRole::Operator.hash_line(&token));
+            let config = format!(
+                "listen-client-urls: http://{ip}:2379,https://{ip}:2379\n\
+                 advertise-client-urls: http://{ip}:2379\n\
+                 listen-peer-urls: http://{ip}:2380\n\
+                 initial-advertise-peer-urls: http://{ip}:2380\n\
+                 kvorum-service-credentials-file: hashes\n\
+                 client-transport-security: {{cert-file: server.crt, key-file: key.pipe}}\n"
+            );
+
+            // Only one writer comes, so opening this pipe a second time would block the member.
+            let pipe = directory.path.join("key.pipe");
+            assert!(Command::new("mkfifo").arg(&pipe).status().unwrap().success());
+            let key = save(&server.signing_key.serialize_pem());
+            std::thread::spawn(move || fs::write(pipe, key));
+            let flags = vec![format!("--config-file={}", write("config.yaml", &config))];
+            let mut member = Member::new(&directory, &ctx.server, "default", &address, flags);
+            member.start();
+            member.ready().await;
+            let ctl = Tool::kvorumctl();
+            for line in ["user add root:secret", "user grant-role root root", "auth enable"] {
+                ctl.output(line, &member.client_url).await;
+            }
+
+            let put = Step::line("put greeting hello --command-timeout=60s")
+                .arg(&format!("--credential-file={}", write("token", &format!("{token}\n"))));
+            let cas = [save(&other.cert.pem()), save(&server.cert.pem())].concat();
+            for step in [
+                Step { stdin: cas, ..put.clone().arg("--cacert=/dev/stdin") },
+                put.env("SSL_CERT_FILE", &write("ca.crt", &server.cert.pem())),
+            ] {
+                let run = ctl.run(&step, Some(&format!("https://{ip}:2379"))).await;
+                assert_eq!(run.out, b"OK\n", "{}", run.err);
+            }
+        }
+    });
+}
+
+#[test]
+fn a_password_with_a_byte_order_mark_opens_a_user_with_or_without_it() {
+    kvorum_test(LIMIT, async |ctx| {
+        let cluster = Cluster::start_new(ctx, ClusterConfig { members: 1, ..ClusterConfig::default() }).await;
+        let url = &cluster.members[0].client_url;
+        let ctl = Tool::kvorumctl();
+        for line in [
+            "user add root:secret",
+            "user add marked:\u{feff}secret",
+            "user grant-role root root",
+            "user grant-role marked root",
+            "auth enable",
+        ] {
+            ctl.output(line, url).await;
+        }
+        let get = async |user: &str, password: &str| {
+            let step = Step::line("get a --command-timeout=60s --user").arg(user).stdin(password);
+            ctl.run(&step, Some(url)).await
+        };
+        for user in ["root", "marked"] {
+            let run = get(user, "\u{feff}secret\r\n").await;
+            assert_eq!(run.code, Some(0), "{user}: {}", run.err);
+            assert_contains(&get(user, "\u{feff}wrong\r\n").await.err, &["invalid user ID or password"]);
+        }
+        assert_contains(&get("marked", "secret\n").await.err, &["invalid user ID or password"]);
+    });
+}
