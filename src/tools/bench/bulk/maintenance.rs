@@ -95,7 +95,7 @@ async fn bring_back(cluster: &mut Cluster, count: usize) -> Result<Figures> {
 
 async fn replace_follower(cluster: &mut Cluster, count: usize) -> Result<Figures> {
     let follower = (cluster.leadership().await?.leader + 1) % MEMBERS;
-    replace::remove_member(cluster, follower).await?;
+    replace::remove_member(cluster, follower).await?.close()?;
     sleep(QUIET_TIME).await;
     // A new member of etcd can idle for seconds between its promotion and its first read, which would flatter Kvorum.
     let cost = cost::measure(cluster, async |cluster| replace::add_member(cluster).await.map(drop)).await?;

@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use anyhow::{Context, Error, Result, anyhow};
 use kvorum_client::{Client, Names, Timeouts, Tls};
+use tempfile::TempDir;
 
 use super::cgroup::Cgroup;
 use super::network::Proxy;
-use super::{Addresses, Spec};
+use super::{Addresses, Spec, temporary_directory};
 use crate::output::say;
 
 /// Longer than the servers' own request timeout.
@@ -111,11 +112,16 @@ impl Member {
         }
     }
 
-    /// Kills a running member and deletes its data.
-    pub(crate) fn destroy(mut self) -> Result<()> {
+    /// Kills a running member for good. Dropping the result deletes its data.
+    ///
+    /// A deletion blocks this program's only thread, so it would count as the latency of every request in flight.
+    pub(crate) fn retire(mut self) -> Result<TempDir> {
         self.check_running()?;
         self.kill();
-        fs::remove_dir_all(&self.data_dir).with_context(|| format!("deleting {}", self.data_dir.display()))
+        let data = temporary_directory()?;
+        fs::rename(&self.data_dir, data.path())
+            .with_context(|| format!("moving {}", self.data_dir.display()))?;
+        Ok(data)
     }
 
     /// Fails if the member has exited, or has ever run out of memory.

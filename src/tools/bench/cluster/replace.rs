@@ -7,17 +7,19 @@ use anyhow::{Context, Result};
 use kvorum_client::{Client, Consistency, Role};
 use kvorum_core::types::MemberId;
 use kvorum_proto::etcdserverpb as pb;
+use tempfile::TempDir;
 
 use super::{Cluster, Member};
 use crate::wait::{OPERATION_TIMEOUT, RETRY_PAUSE, SHORT_TIMEOUT, until};
 
-/// Kills a member, deletes its data and removes it from the membership.
-pub(crate) async fn remove_member(cluster: &mut Cluster, index: usize) -> Result<()> {
+/// Kills a member and removes it from the membership. Dropping the result deletes its data.
+pub(crate) async fn remove_member(cluster: &mut Cluster, index: usize) -> Result<TempDir> {
     let old = cluster.members.remove(index);
     let id = old.client.status().await?.header.context("the status has no header")?.member_id;
-    old.destroy()?;
+    let data = old.retire()?;
     let client = cluster.members[cluster.leadership().await?.leader].client.clone();
-    remove(&client, MemberId(id)).await
+    remove(&client, MemberId(id)).await?;
+    Ok(data)
 }
 
 /// Returns the new member, once it is a voter.

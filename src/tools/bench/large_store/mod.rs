@@ -189,12 +189,16 @@ impl Store {
     }
 
     async fn replace(&mut self, index: usize) -> Result<()> {
+        // The lost disk is not the others' disk, so its files are deleted after the measurement.
+        let mut lost_data = None;
         self.measure("replace a member", Some(index), async |store| {
-            replace::remove_member(&mut store.cluster, index).await?;
+            lost_data = Some(replace::remove_member(&mut store.cluster, index).await?);
             let member = replace::add_member(&mut store.cluster).await?;
             wait_for_pods(member, store.pods).await
         })
-        .await
+        .await?;
+        drop(lost_data);
+        Ok(())
     }
 
     /// Hashes the data and backs it up. Returns the backup's size in GB.
@@ -240,7 +244,7 @@ impl Store {
     /// Restores the backup into a new member, which replaces the only one.
     async fn restore(&mut self) -> Result<()> {
         self.measure("restore that backup", Some(0), async |store| {
-            store.cluster.members.remove(0).destroy()?;
+            store.cluster.members.remove(0).retire()?.close()?;
             let mut spec = store.cluster.spec.clone();
             spec.flags.push("--kvorum-standby".into());
             store.cluster = Cluster::start(spec).await?;
