@@ -64,11 +64,9 @@ fn a_member_and_its_client_use_files_from_windows_and_pipes() {
 
             let put = Step::line("put greeting hello --command-timeout=60s")
                 .arg(&format!("--credential-file={}", write("token", &format!("{token}\n"))));
-            let cas = [save(&other.cert.pem()), save(&server.cert.pem())].concat();
-            for step in [
-                Step { stdin: cas, ..put.clone().arg("--cacert=/dev/stdin") },
-                put.env("SSL_CERT_FILE", &write("ca.crt", &server.cert.pem())),
-            ] {
+            let mut piped = put.clone().arg("--cacert=/dev/stdin");
+            piped.stdin = [save(&other.cert.pem()), save(&server.cert.pem())].concat();
+            for step in [piped, put.env("SSL_CERT_FILE", &write("ca.crt", &server.cert.pem()))] {
                 let run = ctl.run(&step, Some(&format!("https://{ip}:2379"))).await;
                 assert_eq!(run.out, b"OK\n", "{}", run.err);
             }
