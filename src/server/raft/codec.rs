@@ -17,7 +17,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kvorum_core::feature::FeatureLevel;
 use kvorum_core::membership::Member;
 use kvorum_core::types::MemberId;
-use kvorum_state::apply::{Command, Envelope, Incarnation, ProposalId};
+use kvorum_state::apply::{Command, Envelope, Incarnation, ProposalId, State};
 use kvorum_state::mvcc::{Op, TxnOp};
 use kvorum_state::standby::{Request, Step};
 use kvorum_storage::UnsupportedVersion;
@@ -36,7 +36,7 @@ const RAISE_LEVEL: u8 = 3;
 /// A proposal whose values its proposer has compressed. Peers, the WAL and the segments take those frames as they are.
 const PACKED: u8 = 4;
 
-/// The level from which proposals are packed.
+/// The level from which proposals may be packed.
 pub(crate) const PACKED_LEVEL: FeatureLevel = FeatureLevel(3);
 
 /// A sync writes whole pages, so compressing less than one would only delay the response.
@@ -154,6 +154,26 @@ pub(crate) fn proposal(envelope: &[u8]) -> Proposal {
     bytes.put_u8(PROPOSAL);
     bytes.put_slice(envelope);
     Proposal(bytes.freeze())
+}
+
+/// Whether a proposer compresses the values of its proposals. Every member applies both forms, so the choice may rest
+/// on an outdated membership.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Packing {
+    Plain,
+    Packed,
+}
+
+impl Packing {
+    /// A sole member does not pack. It has no peer traffic to save, and its segments store most updates as deltas, which
+    /// have no use for the proposer's frame.
+    pub(crate) fn choose(state: &State) -> Self {
+        if state.feature_level() >= PACKED_LEVEL && state.members().iter().count() > 1 {
+            Self::Packed
+        } else {
+            Self::Plain
+        }
+    }
 }
 
 /// Like [`proposal`], but compresses the large values, and also returns the result of [`unpack`]. Returns `None` if no value

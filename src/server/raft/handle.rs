@@ -15,6 +15,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use crate::codec::Packing;
 use crate::election::transfer::LeaderTransfer;
 use crate::error::{Error, Fault};
 use crate::host::{self, PeerStream};
@@ -113,7 +114,7 @@ impl Handle {
         let response = self.parts.proposals.enqueue(
             command,
             self.parts.max_request_bytes,
-            self.parts.state.feature_level(),
+            Packing::choose(&self.parts.state),
             permit,
         )?;
         self.parts.write_check.record_write(applied);

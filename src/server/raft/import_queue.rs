@@ -5,7 +5,7 @@ use kvorum_state::standby::Import;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use crate::codec;
+use crate::codec::{self, Packing};
 use crate::error::Error;
 use crate::handle::Handle;
 use crate::pending::proposals::Proposed;
@@ -43,7 +43,7 @@ impl ImportQueue {
         let response = parts.proposals.enqueue(
             command,
             codec::ENVELOPE_BYTES_MAX,
-            parts.state.feature_level(),
+            Packing::choose(&parts.state),
             Some(Box::new(permit)),
         )?;
         if let Some((session, records)) = load {

@@ -1,6 +1,7 @@
 //! Keeps the WAL within its byte budget (`Wal::budget_bytes`).
 //!
-//! - A checkpoint is due after half the budget has been applied, whatever `--snapshot-count` says.
+//! - A checkpoint is due after half the budget has been applied, whatever `--snapshot-count` says. On a sole member,
+//!   it can be due earlier.
 //! - At most an eighth of the budget stays behind the checkpoint for followers that lag.
 //! - A slow checkpoint, snapshot transfer or follower can hold more. If the WAL then exceeds three quarters of the
 //!   budget and less than one budget is free on its volume, it is *full*: the member stops waiting for followers

@@ -64,6 +64,8 @@ use crate::types::{
 const YIELD_ENTRIES: usize = 128;
 /// The WAL size is checked this many times per budget of applied bytes.
 const SIZE_CHECKS_PER_BUDGET: u64 = 64;
+/// A sole member's entries are not compressed, so it limits its WAL with earlier checkpoints.
+const SOLE_CHECKPOINT_BYTES_MAX: u64 = 64 << 20;
 /// The index is measured this many times per memory limit of applied bytes. An entry can add 32 times its size.
 const INDEX_CHECKS_PER_LIMIT: u64 = 1024;
 /// A checkpoint is due after this time if any entry was applied.
@@ -235,10 +237,11 @@ impl SinceCheckpoint {
         (self.entries, self.bytes, self.when) = (0, 0, Instant::now());
     }
 
-    fn is_due(&self, snapshot_count: u64, wal_budget: u64, is_incremental: bool) -> bool {
+    fn is_due(&self, snapshot_count: u64, wal_budget: u64, is_incremental: bool, is_sole: bool) -> bool {
         let rest = CHECKPOINT_REST * self.progress.last_duration();
         (self.entries > snapshot_count && (is_incremental || self.when.elapsed() >= rest))
             || self.bytes >= wal_budget / 2
+            || (is_sole && is_incremental && self.bytes >= SOLE_CHECKPOINT_BYTES_MAX)
             || (self.entries > 0 && self.when.elapsed() >= CHECKPOINT_INTERVAL)
     }
 }
@@ -533,6 +536,7 @@ impl StateMachine {
             self.snapshot_count,
             self.context.wal_budget,
             self.context.engine.uses_segments(),
+            self.membership.nodes().count() == 1,
         ) && !self.since_checkpoint.progress.is_busy()
         {
             self.context.wal_pressure.checkpoint_due.notify_one();
@@ -706,5 +710,24 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
         self.context.engine.latest().map(checkpoint::snapshot).transpose()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_sole_member_with_incremental_checkpoints_saves_one_after_64_mib() {
+        for (mebibytes, is_incremental, is_sole, is_due) in [
+            (63, true, true, false),
+            (64, true, true, true),
+            (255, false, true, false),
+            (255, true, false, false),
+            (256, true, false, true),
+        ] {
+            let since = SinceCheckpoint { entries: 1, bytes: mebibytes << 20, ..SinceCheckpoint::new() };
+            assert_eq!(since.is_due(10_000, 512 << 20, is_incremental, is_sole), is_due, "{mebibytes} MiB");
+        }
     }
 }

@@ -387,7 +387,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             if level >= WATERMARK_LEVEL {
                 self.wal.upgrade();
             }
-            // From that level on, the proposer has already tried.
+            // From that level on, the proposer decides.
             self.wal.start_compressing(if level < codec::PACKED_LEVEL {
                 codec::compressible_values
             } else {

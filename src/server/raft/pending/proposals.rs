@@ -22,7 +22,6 @@ use std::mem;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use kvorum_core::feature::FeatureLevel;
 use kvorum_core::types::{LogIndex, MemberId, Term};
 use kvorum_state::apply::{Command, Envelope, Outcome, PROPOSAL_WINDOW, ProposalId};
 use parking_lot::Mutex;
@@ -31,7 +30,7 @@ use tokio::time::Instant;
 
 use super::unpacked::UnpackedEntries;
 use super::waker::BatchWaker;
-use crate::codec;
+use crate::codec::{self, Packing};
 use crate::error::Error;
 use crate::node::status::StatusCell;
 use crate::types::Proposal;
@@ -120,17 +119,16 @@ impl Proposals {
 
     /// Proposes a command on behalf of the server, without the limits on clients, and waits until it is applied here.
     pub(crate) async fn propose_internal(&self, command: Command) -> Response {
-        self.enqueue(command, usize::MAX, FeatureLevel::BASE, None)?.await.unwrap_or(Err(Error::Stopped))
+        self.enqueue(command, usize::MAX, Packing::Plain, None)?.await.unwrap_or(Err(Error::Stopped))
     }
 
     /// Queues a command of at most `bytes_max`. Proposals enter the log in this order, unless they have to be sent
-    /// again. The permit is held until the proposal completes, even if the caller gives up. The cluster has
-    /// reached `level`.
+    /// again. The permit is held until the proposal completes, even if the caller gives up.
     pub(crate) fn enqueue(
         &self,
         command: Command,
         bytes_max: usize,
-        level: FeatureLevel,
+        packing: Packing,
         permit: Option<Permit>,
     ) -> Result<oneshot::Receiver<Response>, Error> {
         let sequence = self.next_sequence();
@@ -138,7 +136,7 @@ impl Proposals {
         if envelope.len() > bytes_max {
             return Err(Error::TooLarge);
         }
-        let proposal = if level >= codec::PACKED_LEVEL
+        let proposal = if packing == Packing::Packed
             && let Some((proposal, unpacked)) = codec::pack(&envelope)
         {
             self.unpacked.keep(&proposal, unpacked);

@@ -116,3 +116,28 @@ async fn a_history_id_needs_level_2() {
     cluster.handle(1).wait_for_feature_level().await;
     assert_eq!(cluster.state(1).history().unwrap().since_revision, Revision(2));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn proposals_are_packed_only_once_there_is_a_peer_and_it_applies_both_forms() {
+    async fn put_is_packed(cluster: &TestCluster) -> bool {
+        let command = Command::Put(PutOp { value: vec![b'a'; 5000].into(), ..put_op("key") });
+        let index = cluster.handle(1).propose(command).await.unwrap().index.0;
+        let entries = cluster.handle(1).parts.wal.read(index - 1..index, usize::MAX).unwrap();
+        codec::is_packed(&entries[0].payload)
+    }
+
+    let mut cluster = TestCluster::found([1]).await;
+    let learner = cluster.newcomer(2, true).await;
+    cluster.leader_of(&[1]).await;
+    cluster.restart_allowing_new_level(2).await;
+    cluster.restart_allowing_new_level(1).await;
+    cluster.wait_for_level(1).await;
+    assert!(!put_is_packed(&cluster).await);
+
+    cluster.change(1, Change::Add(learner)).await.unwrap();
+    cluster.wait_for_level(2).await;
+    assert!(put_is_packed(&cluster).await);
+    let last = cluster.put(1, "last").await.unwrap();
+    cluster.wait_applied(2, last.index).await;
+    assert_eq!(cluster.version(2, "key"), 2);
+}
