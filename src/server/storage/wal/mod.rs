@@ -11,7 +11,8 @@
 //!
 //! Segments are append-only files of fixed size, written into blocks that are there already (new
 //! ones are filled with zeros ahead of use, purged ones are used again), because growing a file
-//! costs up to twice a write into allocated blocks. The byte layout is in [`segment`].
+//! costs up to twice a write into allocated blocks. Only a large batch grows its file, because
+//! zeros would double its writes. The byte layout is in [`segment`].
 //!
 //! The log may compress an entry for its files. Every size that it reports or limits is that of the entries as given.
 //!

@@ -19,10 +19,12 @@ use super::{Options, Record};
 use crate::fs::{File, Fs};
 use crate::{Ballast, compression};
 
-/// Zeros are written ahead of the data, so that a sync does not have to grow the file. The amount doubles with the
-/// segment's size, within these limits.
+/// Zeros are written ahead of the data, so that a sync does not have to grow the file. The amount doubles with what
+/// has been written since the segment began or a large batch grew it, within these limits.
 const AHEAD_BYTES_MAX: u64 = 4 << 20;
 const AHEAD_BYTES_MIN: u64 = 64 << 10;
+/// A batch of this size grows the file itself. Zeros would double its writes, and spare only a few syncs the growth.
+const LARGE_BATCH_BYTES: usize = 64 << 10;
 /// The unit in which the kernel reads the rest of a partly written block.
 const PAGE_BYTES: u64 = 4 << 10;
 /// Purged segments that are kept for reuse, because a new one must first be filled with zeros. The larger number is what
@@ -86,6 +88,8 @@ struct Current {
     offset: u64,
     /// Up to here the file has blocks.
     filled: u64,
+    /// The end of the last large batch that grew the file, or 0.
+    large_end: u64,
     /// The size of the file at the last sync.
     synced_bytes: u64,
     /// What compression has saved.
@@ -258,10 +262,19 @@ impl Writer {
         self.retry_if_full(ahead_bytes, |writer, ahead_bytes| {
             let current = writer.current.as_mut().expect("a segment is open");
             let end = current.offset + data.len() as u64;
-            current.fill(end, ahead_bytes)?;
+            // A full volume may have cut the first attempt short. The next one gets its blocks before it writes.
+            let grows_file = data.len() >= LARGE_BATCH_BYTES && end > current.filled && ahead_bytes > 1;
+            if !grows_file {
+                current.fill(end, ahead_bytes)?;
+            }
+            let filled = if grows_file { end.next_multiple_of(PAGE_BYTES) } else { current.filled };
             let start = Instant::now();
-            current.write_padded(data, current.offset)?;
+            current.write_padded(data, current.offset, filled)?;
             current.offset = end;
+            if grows_file {
+                current.filled = filled;
+                current.large_end = end;
+            }
             Ok(start.elapsed())
         })
     }
@@ -455,13 +468,14 @@ impl Writer {
             segment: segment.clone(),
             offset: start.len() as u64,
             filled,
+            large_end: 0,
             synced_bytes: 0,
             saved_bytes: 0,
             is_ended: false,
         };
         self.retry_if_full(self.ahead_bytes_max(), |_, ahead_bytes| {
             current.fill(current.offset, ahead_bytes)?;
-            current.write_padded(&mut start, 0)
+            current.write_padded(&mut start, 0, current.filled)
         })?;
         segment.file.sync_data()?;
         self.fs.rename(&unnamed, &path)?;
@@ -498,11 +512,12 @@ impl Current {
 
     /// Writes `data`, which it leaves unchanged. If the write enters a new page, it fills that page with zeros. The kernel
     /// would otherwise first read the rest of the page from the disk, because a reused file has often left the page cache.
-    fn write_padded(&self, data: &mut Vec<u8>, offset: u64) -> io::Result<()> {
+    /// The zeros end at `limit`, which is not before the end of the data.
+    fn write_padded(&self, data: &mut Vec<u8>, offset: u64, limit: u64) -> io::Result<()> {
         let len = data.len();
         let end = offset + len as u64;
         if offset.next_multiple_of(PAGE_BYTES) < end {
-            data.resize((end.next_multiple_of(PAGE_BYTES).min(self.filled) - offset) as usize, 0);
+            data.resize((end.next_multiple_of(PAGE_BYTES).min(limit) - offset) as usize, 0);
         }
         let result = self.segment.file.write_at(data, offset);
         data.truncate(len);
@@ -514,7 +529,8 @@ impl Current {
         if end <= self.filled {
             return Ok(());
         }
-        let ahead_bytes = end.next_power_of_two().max(AHEAD_BYTES_MIN).min(ahead_bytes_max);
+        let ahead_bytes =
+            (end - self.large_end).next_power_of_two().max(AHEAD_BYTES_MIN).min(ahead_bytes_max);
         let target = end.next_multiple_of(ahead_bytes);
         self.segment.file.write_zeros(self.filled..target)?;
         self.filled = target;

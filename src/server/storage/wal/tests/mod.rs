@@ -3,6 +3,7 @@
 
 mod damage;
 mod index;
+mod large_batches;
 
 use std::io;
 use std::path::Path;
@@ -654,13 +655,14 @@ fn a_segment_has_blocks_for_as_much_again_as_was_written_but_no_more_than_four_m
         disk.open(&Path::new(FOLDER).join(segment)).unwrap().size_bytes().unwrap() >> 10
     };
     assert_eq!(kibibytes(), 64);
-    for (index, (written, blocks)) in
-        [(1, 64), (100, 128), (100, 256), (5_000, 8_192)].into_iter().enumerate()
-    {
-        let payload = Bytes::from(vec![1; written << 10]);
-        write(&wal, vec![Record::Entry(Entry { index: index as u64, term: 1, payload })]);
-        assert_eq!(kibibytes(), blocks, "after {written} KiB more");
+    for (indexes, blocks) in [(0..1, 64), (1..2, 128), (2..4, 256), (4..100, 8_192), (100..170, 12_288)] {
+        indexes.clone().for_each(|index| write(&wal, vec![sized_entry(index, 50)]));
+        assert_eq!(kibibytes(), blocks, "after entries {indexes:?}");
     }
+}
+
+fn sized_entry(index: u64, kibibytes: usize) -> Record {
+    Record::Entry(Entry { index, term: 1, payload: vec![index as u8 + 1; kibibytes << 10].into() })
 }
 
 #[test]
