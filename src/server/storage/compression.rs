@@ -25,11 +25,17 @@ const LEVEL: i32 = 1;
 const INDEXED_BASE_BYTES: usize = 128 << 10;
 /// Compression must save this much, and an eighth of the value, to pay for its headers and for slower reads.
 const SAVED_BYTES_MIN: usize = 32;
-/// The number of bytes that [`looks_random`] samples.
+/// The number of bytes that [`sample`] returns.
 const SAMPLES: usize = 256;
 /// That many random bytes have 162 different values on average, with a deviation of 5. With 7 bits of entropy per byte,
 /// which would just save an eighth, they have 111.
 const RANDOM_DISTINCT_MIN: usize = 145;
+/// That many random base64 digits have 63 different values on average, with a deviation of 1.
+const BASE64_DISTINCT_MIN: usize = 58;
+/// The first three bytes of a gzip stream, in base64.
+const GZIP_IN_BASE64: &[u8] = b"H4sI";
+/// The most that is searched for those bytes. It fits the metadata of a Secret.
+const PREAMBLE_BYTES_MAX: usize = 4096;
 /// A context takes up to 1 MiB, so idle ones are pooled instead of being kept by each thread.
 const IDLE_CONTEXTS_MAX: usize = 4;
 
@@ -57,16 +63,34 @@ pub(crate) fn can_be_base(value: &[u8]) -> bool {
 /// Returns whether bytes from all over `value` are as varied as encrypted or compressed data. That is much cheaper to find
 /// out than an attempt at compression. It misses only the saving on random data that repeats itself.
 fn looks_random(value: &[u8]) -> bool {
+    count_distinct(sample(value)) >= RANDOM_DISTINCT_MIN
+}
+
+/// Returns whether `value` is gzip in base64 after a short preamble, as a Helm release is. Compression would save only a
+/// quarter, and a change alters the rest of the stream, so deltas do not pay. Other base64, such as a bundle of
+/// certificates, can shrink much more.
+fn looks_like_encoded_gzip(value: &[u8]) -> bool {
+    let (preamble, rest) = value.split_at(PREAMBLE_BYTES_MAX.min(value.len() / 8));
+    sample(rest).all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'+' | b'/' | b'='))
+        && count_distinct(sample(rest)) >= BASE64_DISTINCT_MIN
+        && preamble.windows(GZIP_IN_BASE64.len()).any(|bytes| bytes == GZIP_IN_BASE64)
+}
+
+/// Returns evenly spaced bytes of `value`.
+fn sample(value: &[u8]) -> impl Iterator<Item = u8> {
+    value.iter().step_by((value.len() / SAMPLES).max(1)).take(SAMPLES).copied()
+}
+
+fn count_distinct(bytes: impl Iterator<Item = u8>) -> usize {
     let mut seen = [false; 256];
-    let step = (value.len() / SAMPLES).max(1);
-    value.iter().step_by(step).take(SAMPLES).for_each(|byte| seen[usize::from(*byte)] = true);
-    seen.iter().filter(|is_seen| **is_seen).count() >= RANDOM_DISTINCT_MIN
+    bytes.for_each(|byte| seen[usize::from(byte)] = true);
+    seen.iter().filter(|is_seen| **is_seen).count()
 }
 
 /// Returns a frame that holds `value`, unless that saves too little. The frame may refer to `base`, which is empty or
 /// passes [`can_be_base`].
 pub fn compress(value: &[u8], base: &[u8]) -> Option<Vec<u8>> {
-    if value.len() > PLAIN_BYTES_MAX || looks_random(value) {
+    if value.len() > PLAIN_BYTES_MAX || looks_random(value) || looks_like_encoded_gzip(value) {
         return None;
     }
     let level = if base.len() > INDEXED_BASE_BYTES { LEVEL + 1 } else { LEVEL };
@@ -270,6 +294,29 @@ pub(crate) mod tests {
         assert_eq!(count(|seed, len| noise(seed, len).into_iter().map(|byte| byte % 128).collect()), 0);
         assert_eq!(count(|seed, len| [noise(seed, len), text(seed, len)].concat()), 0);
         assert!(!looks_random(&[]));
+    }
+
+    #[test]
+    fn base64_stays_plain_only_if_it_is_gzip_and_most_of_the_value() {
+        const DIGITS: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+        let json = |count: usize| br#"{"name":"app","image":"registry/app:1.2","ready":true},"#.repeat(count);
+        for seed in 0..20 {
+            let len = 20_000 + 4001 * seed as usize;
+            let base64: Vec<u8> =
+                noise(seed, len).into_iter().map(|byte| DIGITS[usize::from(byte % 64)]).collect();
+            let gzip = [GZIP_IN_BASE64, &base64[..]].concat();
+            for (name, value, is_plain) in [
+                ("a release", gzip.clone(), true),
+                ("a Secret", [json(15), gzip.clone(), b"\x1a\x12helm.sh/release.v1".to_vec()].concat(), true),
+                ("other base64", base64, false),
+                ("JSON after it", [gzip.clone(), json(len / 500)].concat(), false),
+                ("JSON before it", [json(len / 200), gzip].concat(), false),
+                ("few digits", [GZIP_IN_BASE64.to_vec(), text(seed, len)].concat(), false),
+            ] {
+                assert_eq!(compress(&value, &[]).is_none(), is_plain, "{name}, seed {seed}");
+            }
+        }
+        assert!(!looks_like_encoded_gzip(&[]));
     }
 
     #[test]
