@@ -148,12 +148,17 @@ pub(crate) fn vote_bytes(vote: &Vote) -> Bytes {
     bytes.freeze()
 }
 
-/// Prefixes an encoded envelope with its kind. This is the only copy that the prefix needs.
+/// Encodes a plain proposal. Also returns the encoded envelope, which is a slice of it.
+pub(crate) fn encode_proposal(envelope: &Envelope) -> (Proposal, Bytes) {
+    let bytes = envelope.encode_after(&[PROPOSAL]);
+    let encoded = bytes.slice(1..);
+    (Proposal(bytes), encoded)
+}
+
+/// Prefixes any bytes with the kind of a plain proposal.
+#[cfg(test)]
 pub(crate) fn proposal(envelope: &[u8]) -> Proposal {
-    let mut bytes = BytesMut::with_capacity(envelope.len() + 1);
-    bytes.put_u8(PROPOSAL);
-    bytes.put_slice(envelope);
-    Proposal(bytes.freeze())
+    Proposal([&[PROPOSAL], envelope].concat().into())
 }
 
 /// Whether a proposer compresses the values of its proposals. Every member applies both forms, so the choice may rest
@@ -176,7 +181,7 @@ impl Packing {
     }
 }
 
-/// Like [`proposal`], but compresses the large values, and also returns the result of [`unpack`]. Returns `None` if no value
+/// Compresses the large values of an encoded envelope, and also returns the result of [`unpack`]. Returns `None` if no value
 /// shrinks. It needs [`PACKED_LEVEL`].
 pub(crate) fn pack(envelope: &Bytes) -> Option<(Proposal, Unpacked)> {
     let packed = compression::pack(envelope, large_values(envelope).iter().map(|value| &value[..]))?;
@@ -229,7 +234,7 @@ pub(crate) fn raise_level(level: FeatureLevel) -> Proposal {
 
 /// Encodes a command that the leader appends on its own.
 pub(crate) fn leader_proposal(command: Command) -> Proposal {
-    proposal(&Envelope { id: ProposalId::default(), command }.encode())
+    encode_proposal(&Envelope { id: ProposalId::default(), command }).0
 }
 
 /// Returns the incarnation in a [`leader_proposal`], without decoding any other entry.
@@ -446,7 +451,10 @@ mod tests {
             (Command::Txn(mixed), Some(100)),
             (Command::Put(put(2000)), None),
         ] {
-            let payload = proposal(&Envelope { id: ProposalId::default(), command }.encode()).0;
+            let envelope = Envelope { id: ProposalId::default(), command };
+            let (Proposal(payload), encoded) = encode_proposal(&envelope);
+            assert_eq!(encoded, envelope.encode());
+            assert_eq!(payload, proposal(&encoded).0);
             let packed = pack(&payload, compressible_values(&payload).iter().map(|value| &value[..]));
             assert_eq!(packed.is_some(), plain_bytes.is_some());
             let (entry, unpacked) = super::pack(&payload.slice(1..)).unwrap();

@@ -132,7 +132,8 @@ impl Proposals {
         permit: Option<Permit>,
     ) -> Result<oneshot::Receiver<Response>, Error> {
         let sequence = self.next_sequence();
-        let envelope = Envelope { id: ProposalId { origin: self.me, sequence }, command }.encode();
+        let id = ProposalId { origin: self.me, sequence };
+        let (plain, envelope) = codec::encode_proposal(&Envelope { id, command });
         if envelope.len() > bytes_max {
             return Err(Error::TooLarge);
         }
@@ -142,7 +143,7 @@ impl Proposals {
             self.unpacked.keep(&proposal, unpacked);
             proposal
         } else {
-            codec::proposal(&envelope)
+            plain
         };
         Ok(self.add(sequence, proposal, permit))
     }

@@ -109,7 +109,7 @@ fn records(log: &Look, checkpoint: SnapshotMeta, anew: &Anew) -> io::Result<Vec<
 
 fn bump(by: u64) -> Option<Payload> {
     let envelope = Envelope { id: ProposalId::default(), command: Command::BumpRevision { by } };
-    (by > 0).then(|| Payload::Normal(codec::proposal(&envelope.encode())))
+    (by > 0).then(|| Payload::Normal(codec::encode_proposal(&envelope).0))
 }
 
 #[cfg(test)]

@@ -24,6 +24,11 @@ use crate::standby::Step;
 impl Envelope {
     /// The bytes that the log carries.
     pub fn encode(&self) -> Bytes {
+        self.encode_after(&[])
+    }
+
+    /// Returns `prefix` followed by [`Envelope::encode`], without a second copy of the values.
+    pub fn encode_after(&self, prefix: &[u8]) -> Bytes {
         let message = proto::Envelope {
             origin: self.id.origin.0,
             sequence: self.id.sequence,
@@ -33,7 +38,10 @@ impl Envelope {
                 _ => None,
             },
         };
-        Bytes::from(message.encode_to_vec())
+        let mut bytes = Vec::with_capacity(prefix.len() + message.encoded_len());
+        bytes.extend_from_slice(prefix);
+        message.encode(&mut bytes).expect("a vector grows as needed");
+        bytes.into()
     }
 
     /// Reads what [`Envelope::encode`] wrote. An error is a fault of this member's disk or peer.
