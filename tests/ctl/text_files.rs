@@ -75,6 +75,36 @@ fn a_member_and_its_client_use_files_from_windows_and_pipes() {
 }
 
 #[test]
+fn standard_input_may_come_from_a_file_that_windows_saved() {
+    kvorum_test(LIMIT, async |ctx| {
+        let cluster = Cluster::start_new(ctx, ClusterConfig { members: 1, ..ClusterConfig::default() }).await;
+        let url = &cluster.members[0].client_url;
+        let ctl = Tool::kvorumctl();
+        for line in ["user add root:secret", "user grant-role root root", "auth enable"] {
+            ctl.output(line, url).await;
+        }
+        let run = async |line: &str, stdin: Vec<u8>| {
+            let mut step = Step::line(line).arg("--command-timeout=60s");
+            step.stdin = stdin;
+            let run = ctl.run(&step, Some(url)).await;
+            assert_eq!(run.code, Some(0), "{line}: {}", run.err);
+            String::from_utf8(run.out).unwrap()
+        };
+
+        // A value is not decoded.
+        run("put a --user root:secret", as_marked_utf_8("one")).await;
+        assert_eq!(run("get a --user root:secret", Vec::new()).await, "a\n\u{feff}one\n");
+
+        let script = as_marked_utf_8("version(\"a\") = \"1\"\n\nput a two\n\n\n");
+        run("txn --user root", [as_utf_16("secret\n"), script].concat()).await;
+        assert_eq!(run("get a --user root:secret", Vec::new()).await, "a\ntwo\n");
+
+        let watch = Step::line("watch -i --user root:secret").stdin("\u{feff}watch a --rev=1\n");
+        ctl.run(&watch.until("two"), Some(url)).await;
+    });
+}
+
+#[test]
 fn a_password_with_a_byte_order_mark_opens_a_user_with_or_without_it() {
     kvorum_test(LIMIT, async |ctx| {
         let cluster = Cluster::start_new(ctx, ClusterConfig { members: 1, ..ClusterConfig::default() }).await;

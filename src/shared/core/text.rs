@@ -14,13 +14,14 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::fs::{self, File};
-use std::io::{self, ErrorKind, Read};
+use std::io::{self, BufRead, ErrorKind, Read};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use parking_lot::Mutex;
 
 pub const BYTE_ORDER_MARK: char = '\u{feff}';
+const MARK: &str = "\u{feff}";
 
 /// The size limit of a Kubernetes Secret, and of a file that holds passwords or keys.
 pub const SECRET_BYTES_MAX: u64 = 1 << 20;
@@ -81,10 +82,34 @@ pub fn read(path: &Path, bytes_max: u64) -> io::Result<Text> {
 /// # Errors
 /// If the file cannot be read or is not text.
 pub fn read_password(path: &Path) -> io::Result<String> {
-    const MARK: &str = "\u{feff}";
-    let bytes = read_bytes(path, SECRET_BYTES_MAX)?;
+    decode_password(&read_bytes(path, SECRET_BYTES_MAX)?)
+}
+
+/// Like [`read_password`], for the next line of a stream. The rest stays unread, because it may be a `txn` with binary values.
+///
+/// # Errors
+/// If the stream cannot be read or the line is not text.
+pub fn read_line(input: impl BufRead) -> io::Result<String> {
+    let mut line = Vec::new();
+    for byte in input.bytes() {
+        line.push(byte?);
+        // In UTF-16, a line break has two bytes, and other characters contain the byte 0a too.
+        let may_be_complete = matches!(line[..], [.., b'\n'] | [.., b'\n', 0]);
+        if may_be_complete && decode(&line).contents.ends_with('\n') {
+            break;
+        }
+    }
+    decode_password(&line)
+}
+
+fn decode_password(bytes: &[u8]) -> io::Result<String> {
     let mark = if bytes.starts_with(MARK.as_bytes()) { MARK } else { "" };
-    Ok(format!("{mark}{}", decode(&bytes).strict()?.trim_end_matches(['\r', '\n'])))
+    Ok(format!("{mark}{}", decode(bytes).strict()?.trim_end_matches(['\r', '\n'])))
+}
+
+/// Drops a UTF-8 byte order mark from a line that must not be decoded, because it may hold a binary key or value.
+pub fn strip_mark(line: &[u8]) -> &[u8] {
+    line.strip_prefix(MARK.as_bytes()).unwrap_or(line)
 }
 
 /// Returns the current contents of a regular file. Anything else, such as a pipe, is read only once, and later calls
@@ -209,6 +234,23 @@ mod tests {
             let (_reader, path) = pipe(bytes);
             assert_eq!(read_password(&path).unwrap(), expected);
         }
+    }
+
+    #[test]
+    fn a_line_is_decoded_and_the_rest_stays_unread() {
+        for (line, expected) in [
+            (&b"a\r\n"[..], "a"),
+            (b"\xef\xbb\xbfa\r\n", "\u{feff}a"),
+            (b"\xff\xfe\n\x01\r\0\n\0", "\u{10a}"),
+            (b"\xfe\xff\x01\n\0\r\0\n", "\u{10a}"),
+        ] {
+            let bytes = [line, &b"\0\xff\n"[..]].concat();
+            let mut input = bytes.as_slice();
+            assert_eq!(read_line(&mut input).unwrap(), expected);
+            assert_eq!(input, b"\0\xff\n");
+        }
+        assert_eq!(read_line(&b"last"[..]).unwrap(), "last");
+        assert_eq!(read_line(&b"\xe9\n"[..]).unwrap_err().kind(), ErrorKind::InvalidData);
     }
 
     #[test]

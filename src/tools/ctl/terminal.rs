@@ -2,10 +2,11 @@
 //!
 //! Progress bars go to standard error, appear only on a terminal, and are cleared when dropped.
 
-use std::io::{ErrorKind, IsTerminal};
+use std::io::IsTerminal;
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressStyle};
+use kvorum_core::text::{self, BYTE_ORDER_MARK};
 
 use crate::fail::Failure;
 use crate::{print, waiting};
@@ -23,19 +24,16 @@ pub(super) fn ask_password(prompt: &str) -> Result<String, Failure> {
     Ok(password.trim().to_owned())
 }
 
+/// Reads a line without its line break. A UTF-8 byte order mark stays, because it may be part of a stored password.
 pub(super) fn read_line() -> Result<String, Failure> {
     let _pause = waiting::pause();
-    let mut line = String::new();
-    std::io::stdin().read_line(&mut line).map_err(|error| {
-        let fix = if error.kind() == ErrorKind::InvalidData { "; save the input as UTF-8" } else { "" };
-        Failure::failed(format!("read /dev/stdin: {error}{fix}"))
-    })?;
-    Ok(line)
+    text::read_line(std::io::stdin().lock())
+        .map_err(|error| Failure::failed(format!("read /dev/stdin: {error}")))
 }
 
 /// Returns whether the reply to a question confirms it.
 pub(super) fn is_yes(reply: &str) -> bool {
-    matches!(reply.trim().to_ascii_lowercase().as_str(), "y" | "yes")
+    matches!(reply.trim_start_matches(BYTE_ORDER_MARK).trim().to_ascii_lowercase().as_str(), "y" | "yes")
 }
 
 /// What a progress bar counts.
@@ -77,6 +75,9 @@ mod tests {
 
     #[test]
     fn only_y_and_yes_confirm() {
-        assert_eq!(["y\n", "Yes\r\n", "", "n", "yes?"].map(is_yes), [true, true, false, false, false]);
+        assert_eq!(
+            ["y\n", "\u{feff}Yes\r\n", "", "n", "yes?"].map(is_yes),
+            [true, true, false, false, false]
+        );
     }
 }

@@ -3,6 +3,7 @@
 use std::io::BufRead;
 use std::time::Duration;
 
+use kvorum_core::text::strip_mark;
 use kvorum_proto::etcdserverpb as pb;
 use pb::compare::{CompareResult, CompareTarget, TargetUnion};
 use pb::request_op::Request;
@@ -45,7 +46,7 @@ fn read_block<T>(
         if line.last() != Some(&b'\n') {
             return Err(invalid("EOF"));
         }
-        match line.trim_ascii() {
+        match strip_mark(&line).trim_ascii() {
             [] => return Ok(items),
             line => items.push(parse(line)?),
         }

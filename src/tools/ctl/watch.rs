@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures::future::select_all;
 use kvorum_client::{Client, Code, Error, ErrorKind, ResumingWatch, WatchError, WatchOptions, WatchUpdate};
+use kvorum_core::text::strip_mark;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::mvccpb::event::EventType;
 use tokio::sync::mpsc;
@@ -61,7 +62,7 @@ async fn converse(mut watches: Watches, environment: (String, String)) -> Result
         let line = line.map_err(|error| {
             Failure::new(Exit::InvalidInput, format!("error reading watch request line: {error}"))
         })?;
-        request(&mut watches, &line, &environment)?;
+        request(&mut watches, strip_mark(&line), &environment)?;
     }
 }
 
