@@ -105,6 +105,34 @@ fn standard_input_may_come_from_a_file_that_windows_saved() {
 }
 
 #[test]
+fn a_new_password_keeps_a_byte_order_mark_only_under_the_name_etcdctl() {
+    kvorum_test(LIMIT, async |ctx| {
+        let cluster = Cluster::start_new(ctx, ClusterConfig { members: 1, ..ClusterConfig::default() }).await;
+        let url = &cluster.members[0].client_url;
+        let ctl = Tool::kvorumctl();
+        let directory = ctx.cluster_dir();
+        let etcdctl = Tool::ours(&directory.path);
+        for (tool, line) in [
+            (&ctl, "user add root --interactive=false"),
+            (&ctl, "user add prompted"),
+            (&etcdctl, "user add marked --interactive=false"),
+        ] {
+            let run = tool.run(&Step::line(line).stdin("\u{feff}secret\r\nsecret\r\n"), Some(url)).await;
+            assert_eq!(run.code, Some(0), "{line}: {}", run.err);
+        }
+        for line in ["user grant-role root root", "auth enable"] {
+            ctl.output(line, url).await;
+        }
+        let log_in = |user: &str| format!("user get {user} --command-timeout=60s --user {user}:secret");
+        for user in ["root", "prompted"] {
+            ctl.output(&log_in(user), url).await;
+        }
+        let refused = ctl.run(&Step::line(&log_in("marked")), Some(url)).await;
+        assert_contains(&refused.err, &["invalid user ID or password"]);
+    });
+}
+
+#[test]
 fn a_password_with_a_byte_order_mark_opens_a_user_with_or_without_it() {
     kvorum_test(LIMIT, async |ctx| {
         let cluster = Cluster::start_new(ctx, ClusterConfig { members: 1, ..ClusterConfig::default() }).await;

@@ -1,5 +1,6 @@
 //! `user`: manages users, their passwords and their roles.
 
+use kvorum_core::text::BYTE_ORDER_MARK;
 use kvorum_proto::{authpb, etcdserverpb as pb};
 
 use crate::fail::Failure;
@@ -77,15 +78,21 @@ pub(crate) async fn revoke_role(mut session: Session) -> Result<(), Failure> {
 }
 
 fn read_new_password(session: &Session, user: &str) -> Result<String, Failure> {
+    // etcdctl makes a byte order mark part of the password, which the user then cannot type.
+    let drop_mark = |line: String| {
+        if session.is_etcdctl() { line } else { line.trim_start_matches(BYTE_ORDER_MARK).trim().to_owned() }
+    };
     if !session.flags.bool("interactive") {
+        let line = drop_mark(terminal::read_line()?);
         // etcdctl also stops at the first space.
-        return Ok(terminal::read_line()?.split_whitespace().next().unwrap_or_default().to_owned());
+        return Ok(line.split_whitespace().next().unwrap_or_default().to_owned());
     }
-    let password = terminal::ask_password(&format!("Password of {user}: "))?;
+    let ask = |prompt: &str| terminal::ask_password(prompt).map(drop_mark);
+    let password = ask(&format!("Password of {user}: "))?;
     if password.is_empty() {
         return Err(Failure::bad_args("empty password"));
     }
-    if password != terminal::ask_password(&format!("Type password of {user} again for confirmation: "))? {
+    if password != ask(&format!("Type password of {user} again for confirmation: "))? {
         return Err(Failure::bad_args("given passwords are different"));
     }
     Ok(password)
