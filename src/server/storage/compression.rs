@@ -32,6 +32,8 @@ const SAMPLES: usize = 256;
 const RANDOM_DISTINCT_MIN: usize = 145;
 /// That many random base64 digits have 63 different values on average, with a deviation of 1.
 const BASE64_DISTINCT_MIN: usize = 58;
+/// Base64 is sampled in runs of this length, because single bytes can all fall on letters of repetitive JSON.
+const RUN_BYTES: usize = 16;
 /// The first three bytes of a gzip stream, in base64.
 const GZIP_IN_BASE64: &[u8] = b"H4sI";
 /// The most that is searched for those bytes. It fits the metadata of a Secret.
@@ -71,7 +73,11 @@ fn looks_random(value: &[u8]) -> bool {
 /// certificates, can shrink much more.
 fn looks_like_encoded_gzip(value: &[u8]) -> bool {
     let (preamble, rest) = value.split_at(PREAMBLE_BYTES_MAX.min(value.len() / 8));
-    sample(rest).all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'+' | b'/' | b'='))
+    let mut runs = rest
+        .chunks((rest.len() / SAMPLES).max(1))
+        .take(SAMPLES)
+        .flat_map(|chunk| chunk.iter().take(RUN_BYTES));
+    runs.all(|byte| byte.is_ascii_alphanumeric() || matches!(*byte, b'+' | b'/' | b'='))
         && count_distinct(sample(rest)) >= BASE64_DISTINCT_MIN
         && preamble.windows(GZIP_IN_BASE64.len()).any(|bytes| bytes == GZIP_IN_BASE64)
 }
