@@ -206,6 +206,14 @@ impl Block {
         }
     }
 
+    /// See [`Extent::read_through_cache`].
+    pub(super) fn read_through_cache(&self, reference: ValueRef) -> Option<Bytes> {
+        match &*self.storage.read() {
+            Storage::Memory { .. } => None,
+            Storage::Disk(extent) => extent.read_through_cache(reference.range(), reference.checksum),
+        }
+    }
+
     /// Reads one value. May wait for the disk.
     pub(super) fn read_value(&self, head: &Record<'_>) -> io::Result<Bytes> {
         let reference = ValueRef::of(head);

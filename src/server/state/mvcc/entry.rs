@@ -16,6 +16,9 @@ use super::op::{Event, EventKind, KeyValue};
 use super::record::{Fields, Record};
 use super::store::Error;
 
+/// A read of this many entries may cache the blocks of its scattered values.
+const LONG_READ_ENTRIES_MIN: usize = 64;
+
 /// One version of one key.
 #[derive(Clone)]
 pub struct Entry {
@@ -93,6 +96,7 @@ impl Entry {
 fn read(entries: &[Entry], may_block: bool) -> io::Result<Vec<KeyValue>> {
     let mut kvs = Vec::with_capacity(entries.len());
     let mut recent = RecentBases::default();
+    let caches_blocks = may_block && entries.len() >= LONG_READ_ENTRIES_MIN;
     for run in entries.chunk_by(|a, b| Arc::ptr_eq(&a.block, &b.block)) {
         let block = &run[0].block;
         let mut span = dense_span(run);
@@ -100,9 +104,12 @@ fn read(entries: &[Entry], may_block: bool) -> io::Result<Vec<KeyValue>> {
         for entry in run {
             let fields = entry.fields();
             let reference = ValueRef::parse(fields.value).expect("the head was validated");
-            let decoded = block.decoded(reference);
+            let mut decoded = block.decoded(reference);
             if let Some(span) = span.take_if(|_| decoded.is_none()) {
                 shared = Some(block.read(span, may_block)?);
+            }
+            if caches_blocks && decoded.is_none() && shared.is_none() {
+                decoded = block.read_through_cache(reference);
             }
             let value = match (decoded, &shared) {
                 (Some(value), _) => value,

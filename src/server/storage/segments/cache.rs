@@ -1,11 +1,15 @@
-//! Decompressed values, by the place where they are stored. Plain values need no more than the kernel's page cache.
+//! Decompressed values, and blocks with small plain values, by the place where they are stored.
 //!
 //! A value enters when it is written, or when it is decompressed twice within a short time, so one long scan evicts
 //! nothing. The oldest value that has not been read since its last turn leaves first.
 //!
+//! A block enters when long ranges have read so many of its values one by one that reading all of it is cheaper. These
+//! misses are forgotten whenever their blocks exceed the capacity, so a range across a larger store caches little.
+//!
 //! Only the reads of clients and the encoder use the cache. Whatever verifies, repairs or copies a store reads the disk.
 
 use std::collections::{HashMap, VecDeque};
+use std::ops::Range;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -17,6 +21,11 @@ pub(super) type Place = (u64, u64);
 const OVERHEAD_BYTES: usize = 256;
 /// One miss is remembered for this many bytes of capacity.
 const BYTES_PER_MISS: usize = 8 << 10;
+
+/// A block enters after one miss for this many of its bytes, because a system call costs about as much as copying them.
+const BLOCK_BYTES_PER_MISS: usize = 4 << 10;
+/// A missed block counts as at least this large, which bounds the number of counters.
+const MISSED_BLOCK_BYTES_MIN: usize = 32 << 10;
 
 /// One read keeps this many bytes of bases, which suffices for the events in one piece of a response.
 const RECENT_BYTES_MAX: usize = 160 << 10;
@@ -54,6 +63,18 @@ struct Table {
     queue: VecDeque<Place>,
     /// The hashes of recent misses, each at the position that it selects.
     misses: Vec<u64>,
+    /// The number of recent misses in each block, and the total size of these blocks.
+    missed_blocks: HashMap<Place, usize>,
+    missed_block_bytes: usize,
+}
+
+/// The result of looking for a plain value in its block.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum BlockLookup {
+    /// Not verified yet. It is a copy, because a slice would keep an evicted block in memory.
+    Hit(Bytes),
+    ReadValue,
+    ReadBlock,
 }
 
 #[derive(Clone)]
@@ -65,7 +86,11 @@ struct Slot {
 
 /// The allocator rounds a size up by an eighth on average.
 fn cost(value: &[u8]) -> usize {
-    value.len() + value.len() / 8 + OVERHEAD_BYTES
+    cost_of_len(value.len())
+}
+
+fn cost_of_len(len: usize) -> usize {
+    len + len / 8 + OVERHEAD_BYTES
 }
 
 impl ValueCache {
@@ -86,9 +111,20 @@ impl ValueCache {
         (crc32c::crc32c(&value) == checksum).then_some((value, checksum))
     }
 
+    /// Looks for `range` in the block at `place`, whose stored values have `block_len` bytes. Counts a miss.
+    pub(super) fn find_in_block(&self, place: Place, block_len: usize, range: Range<usize>) -> BlockLookup {
+        let mut table = self.0.lock();
+        if let Some(slot) = table.slots.get_mut(&place) {
+            slot.is_used = true;
+            let value = slot.value.get(range).map(Bytes::copy_from_slice);
+            return value.map_or(BlockLookup::ReadValue, BlockLookup::Hit);
+        }
+        table.count_block_miss(place, block_len)
+    }
+
     /// Keeps a copy of a value that has just been written.
     pub(super) fn add_written(&self, place: Place, value: &[u8]) {
-        if self.0.lock().admits(value) {
+        if self.0.lock().admits(value.len()) {
             self.insert(place, Bytes::copy_from_slice(value));
         }
     }
@@ -96,7 +132,7 @@ impl ValueCache {
     /// Keeps a value that has just been decompressed, unless that was the first time.
     pub(super) fn offer(&self, place: Place, value: &Bytes) {
         let mut table = self.0.lock();
-        if table.admits(value) && table.repeats_miss(place) {
+        if table.admits(value.len()) && table.repeats_miss(place) {
             drop(table);
             self.insert(place, value.clone());
         }
@@ -106,7 +142,7 @@ impl ValueCache {
         self.0.lock().remove(place);
     }
 
-    fn insert(&self, place: Place, value: Bytes) {
+    pub(super) fn insert(&self, place: Place, value: Bytes) {
         let slot = Slot { checksum: crc32c::crc32c(&value), value, is_used: false };
         let mut table = self.0.lock();
         table.bytes += cost(&slot.value);
@@ -119,8 +155,30 @@ impl ValueCache {
 }
 
 impl Table {
-    fn admits(&self, value: &[u8]) -> bool {
-        cost(value) <= self.capacity / 8
+    fn admits(&self, len: usize) -> bool {
+        cost_of_len(len) <= self.capacity / 8
+    }
+
+    fn count_block_miss(&mut self, place: Place, len: usize) -> BlockLookup {
+        if !self.admits(len) {
+            return BlockLookup::ReadValue;
+        }
+        let bytes = cost_of_len(len).max(MISSED_BLOCK_BYTES_MIN);
+        let misses = self.missed_blocks.entry(place).or_default();
+        if *misses == 0 {
+            self.missed_block_bytes += bytes;
+        }
+        *misses += 1;
+        if *misses > len.div_ceil(BLOCK_BYTES_PER_MISS) {
+            self.missed_blocks.remove(&place);
+            self.missed_block_bytes -= bytes;
+            return BlockLookup::ReadBlock;
+        }
+        if self.missed_block_bytes > self.capacity {
+            self.missed_blocks.clear();
+            self.missed_block_bytes = 0;
+        }
+        BlockLookup::ReadValue
     }
 
     fn repeats_miss(&mut self, (segment, offset): Place) -> bool {
@@ -179,6 +237,16 @@ mod tests {
         assert_eq!(cache.0.lock().bytes, 0);
         cache.offer((1, 999), &VALUE.into());
         assert!(cache.get((1, 999)).is_some());
+    }
+
+    #[test]
+    fn scattered_reads_ask_for_their_blocks_only_if_those_fit() {
+        for (blocks, expected) in [(20, 20), (200, 0)] {
+            let cache = cache_of(100);
+            let lookups =
+                (0..4 * blocks).map(|read| cache.find_in_block((1, read % blocks), VALUE.len(), 0..1));
+            assert_eq!(lookups.filter(|lookup| *lookup == BlockLookup::ReadBlock).count(), expected);
+        }
     }
 
     #[test]

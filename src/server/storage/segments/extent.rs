@@ -8,11 +8,16 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
-use super::cache::{Place, RecentBases};
+use super::cache::{BlockLookup, Place, RecentBases};
 use super::frame::{BaseRef, Frame, is_intact};
 use super::offsets::Offsets;
 use super::{Compressible, Directory, HEADER_BYTES, Segment};
 use crate::compression;
+
+/// A system call is a small part of the cost of reading a longer value.
+const SMALL_VALUE_BYTES_MAX: usize = 4 << 10;
+/// This bounds the memory that a read takes to fill the cache.
+const CACHED_BLOCK_BYTES_MAX: usize = 256 << 10;
 
 /// The location of a stored block. It keeps its segment from being deleted.
 #[derive(Clone)]
@@ -108,6 +113,31 @@ impl Extent {
     pub fn decoded(&self, range: Range<usize>, checksum: u32) -> Option<Bytes> {
         let (value, found) = self.segment.directory.cache.get(self.compressed_at(range)?)?;
         (found == checksum).then_some(value)
+    }
+
+    /// Returns a small plain value from the cached copy of this block, if its CRC-32C is `checksum`. Repeated calls
+    /// read the block into the cache, and may wait for the disk. After `None`, the caller must read the value itself.
+    pub fn read_through_cache(&self, range: Range<usize>, checksum: u32) -> Option<Bytes> {
+        let stored = self.stored(range.clone());
+        let block_len = self.stored_values_len as usize;
+        let is_small_and_plain = stored.len() == range.len() && range.len() <= SMALL_VALUE_BYTES_MAX;
+        if !is_small_and_plain || block_len > CACHED_BLOCK_BYTES_MAX {
+            return None;
+        }
+        let cache = &self.segment.directory.cache;
+        // No value begins at the offset of a block.
+        let place = (self.segment.id, self.offset);
+        let value = match cache.find_in_block(place, block_len, stored.clone()) {
+            BlockLookup::Hit(value) => value,
+            BlockLookup::ReadValue => return None,
+            BlockLookup::ReadBlock => {
+                let block = self.segment.read(self.values_offset(), block_len, true).ok()?;
+                let value = Bytes::copy_from_slice(block.get(stored)?);
+                cache.insert(place, block);
+                value
+            }
+        };
+        (crc32c::crc32c(&value) == checksum).then_some(value)
     }
 
     /// Adds this block's compressed values to the cache, in place of the earlier deltas of their keys.

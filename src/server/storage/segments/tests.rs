@@ -275,3 +275,22 @@ fn one_read_decompresses_a_base_once() {
         assert!(!is_readable(block, &mut RecentBases::default()));
     }
 }
+
+#[test]
+fn a_cached_block_returns_only_its_intact_plain_values() {
+    let fs = Forgetful::default();
+    let segments = open(&fs, 1 << 20);
+    segments.enable_cache(1 << 20);
+    let block = append(&segments, &[(1, version(1, 0)), (2, noise(2, 50)), (3, noise(3, 50))]).unwrap();
+    let read = |index: usize| {
+        let (range, value) = &block.values[index];
+        block.extent.read_through_cache(range.clone(), crc32c::crc32c(value))
+    };
+    let path = segments.directory.segment_path(block.extent.segment_id());
+    fs.flip(&path, block.extent.end() as usize - 1);
+    let intact = Some(Bytes::from(noise(2, 50)));
+    assert_eq!([1, 1].map(read), [None, intact.clone()]);
+
+    fs.truncate(&path, 0);
+    assert_eq!([0, 1, 2].map(read), [None, intact, None]);
+}
