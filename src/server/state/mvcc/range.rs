@@ -6,6 +6,7 @@ use std::ops::ControlFlow;
 
 use kvorum_core::types::Revision;
 
+use super::block::ValueRef;
 use super::entry::Entry;
 use super::op::{KeyValue, RangeOp, RangeResult, Sort, SortTarget};
 use super::record::Fields;
@@ -38,6 +39,13 @@ impl PlannedRange {
     /// Returns an entry as the response shows it, but without its value.
     pub fn head(&self, entry: &Entry) -> KeyValue {
         entry.head()
+    }
+
+    /// Returns the size of an entry as the response's `mvccpb.KeyValue`.
+    pub fn encoded_len(&self, entry: &Entry) -> usize {
+        let fields = entry.fields();
+        let value = ValueRef::parse(fields.value).expect("the head was validated");
+        fields.encoded_len(if self.keys_only { 0 } else { value.range().len() })
     }
 
     /// Reads the values. May wait for the disk.

@@ -43,7 +43,6 @@ impl Draft<'_> {
     }
 
     fn body_len(&self) -> usize {
-        let int_len = |n: i64| if n == 0 { 0 } else { 1 + encoded_len_varint(n as u64) };
         let put_len = self.put.as_ref().map_or(0, |put| {
             int_len(put.create.0)
                 + int_len(self.stamp.main.0)
@@ -67,6 +66,10 @@ impl Draft<'_> {
             put_int(out, LEASE, put.lease.0);
         }
     }
+}
+
+fn int_len(n: i64) -> usize {
+    if n == 0 { 0 } else { 1 + encoded_len_varint(n as u64) }
 }
 
 fn bytes_len(len: usize) -> usize {
@@ -179,6 +182,12 @@ pub(super) struct Fields<'a> {
 }
 
 impl Fields<'_> {
+    /// Returns the size of these fields as a `mvccpb.KeyValue` whose value has `value_len` bytes.
+    pub(super) fn encoded_len(&self, value_len: usize) -> usize {
+        let numbers = [self.create.0, self.modified.0, self.version, self.lease.0];
+        bytes_len(self.key.len()) + bytes_len(value_len) + numbers.into_iter().map(int_len).sum::<usize>()
+    }
+
     /// Returns the key-value without its value. The key is a slice of `whole`, which holds these fields.
     pub(super) fn cut_head(&self, whole: &Bytes) -> KeyValue {
         KeyValue {
@@ -213,4 +222,35 @@ fn take_int(rest: &mut &[u8], tag: u8) -> Option<i64> {
     }
     *rest = &rest[1..];
     Some(decode_varint(rest).ok()? as i64)
+}
+
+#[cfg(test)]
+mod tests {
+    use kvorum_proto::mvccpb;
+    use prost::Message;
+
+    use super::*;
+
+    #[test]
+    fn the_encoded_length_is_that_of_protobuf() {
+        for (number, value_len) in [(0, 0), (1, 1), (127, 127), (128, 128), (-1, 20_000)] {
+            let fields = Fields {
+                key: b"key",
+                create: Revision(2),
+                modified: Revision(300),
+                version: 70_000,
+                value: &[],
+                lease: LeaseId(number),
+            };
+            let message = mvccpb::KeyValue {
+                key: "key".into(),
+                create_revision: 2,
+                mod_revision: 300,
+                version: 70_000,
+                value: vec![0; value_len].into(),
+                lease: number,
+            };
+            assert_eq!(fields.encoded_len(value_len), message.encoded_len());
+        }
+    }
 }

@@ -187,7 +187,7 @@ pub(in crate::rpc) fn kvs_len(planned: &PlannedRange) -> usize {
 }
 
 fn kv_len(planned: &PlannedRange, entry: &Entry) -> usize {
-    kv_field_len(planned.head(entry), if planned.keys_only { 0 } else { entry.value_len() })
+    field_len(planned.encoded_len(entry))
 }
 
 /// Returns the encoded size of an event in a `WatchResponse`.
