@@ -19,7 +19,9 @@ use super::proposals::Proposals;
 use super::state::{Cluster, State};
 use crate::auth::{AuthCommand, Policy};
 use crate::lease::{LeaseCommand, TTL_MAX};
-use crate::mvcc::{BlockList, Event, IsAwaited, LeaseChange, QuickReads, SOON_DONE_KEYS, WriteTxn};
+use crate::mvcc::{
+    BlockList, CheckedValues, Event, IsAwaited, LeaseChange, QuickReads, SOON_DONE_KEYS, WriteTxn,
+};
 use crate::standby::{self, BuildId, Import, Mode, Phase, Refusal, Step};
 use crate::tenant::Tenants;
 use crate::timeline::Timeline;
@@ -43,6 +45,8 @@ pub struct Applier {
     state: State,
     /// For the next entry.
     files: Option<BlockList>,
+    /// What the checks of the next entry have read.
+    checked: CheckedValues,
 }
 
 impl State {
@@ -77,7 +81,7 @@ impl Default for Applier {
 impl Applier {
     /// An empty store at revision 1, and nobody in the cluster.
     pub fn new() -> Self {
-        Applier { state: State::new(), files: None }
+        Applier { state: State::new(), files: None, checked: CheckedValues::default() }
     }
 
     /// A handle for readers; it stays valid across [`Applier::restore`].
@@ -102,7 +106,7 @@ impl Applier {
 
     /// Returns whether the values that a command reads are small, intact and cached. The command must not be long.
     pub fn reads_quickly(&self, command: &Command, is_awaited: bool) -> bool {
-        let mut reads = QuickReads::new(self.state.store(), is_awaited);
+        let mut reads = QuickReads::new(self.state.store(), &self.checked, is_awaited);
         match command.without_identity() {
             Command::Put(op) => reads.put(op),
             Command::DeleteRange(op) => reads.delete(op),
@@ -116,8 +120,8 @@ impl Applier {
     pub fn can_read_values(&self, command: &Command, _is_awaited: IsAwaited<'_>) -> bool {
         let store = self.state.store();
         match command.without_identity() {
-            Command::Put(op) => store.can_decide_put(op),
-            Command::Txn(op) => command.deciding_keys().is_empty() || store.can_decide_txn(op),
+            Command::Put(op) => store.can_decide_put(op, &self.checked),
+            Command::Txn(op) => command.deciding_keys().is_empty() || store.can_decide_txn(op, &self.checked),
             _ => true,
         }
     }
@@ -151,6 +155,7 @@ impl Applier {
             Err(rejection) => Err(rejection),
         };
         self.files = None;
+        self.checked.clear();
         if !matches!(result, Err(Rejection::Storage)) {
             self.state.set_applied(index, term);
         } else {
@@ -198,6 +203,7 @@ impl Applier {
     }
 
     pub(crate) fn install(&mut self, restored: Restored) {
+        self.checked.clear();
         let mut applying = self.state.lock_applying();
         // A reader takes the revision first, and must not find an older timeline afterwards.
         self.state.set_timeline(restored.timeline);
@@ -444,7 +450,7 @@ impl Applier {
                 leases.attach(change.to, &change.key);
             }
         };
-        let mut txn = self.state.store().write().on_lease_changes(&move_keys);
+        let mut txn = self.state.store().write().on_lease_changes(&move_keys).with_checked(&self.checked);
         let outcome = change(&mut txn)?;
         let outcome = match txn.is_response_truncated() {
             true if txn.is_response_unreadable() => Outcome::ResponseUnreadable { revision: txn.revision() },

@@ -2,6 +2,7 @@
 
 use std::ops::ControlFlow;
 
+use super::checked::CheckedValues;
 use super::entry::Entry;
 use super::op::{CompareTarget, DeleteOp, KeyRange, Op, PutOp, TxnOp};
 use super::store::Store;
@@ -78,13 +79,14 @@ impl Store {
 /// in the page cache.
 pub(crate) struct QuickReads<'a> {
     store: &'a Store,
+    checked: &'a CheckedValues,
     is_awaited: bool,
     bytes: u64,
 }
 
 impl<'a> QuickReads<'a> {
-    pub(crate) fn new(store: &'a Store, is_awaited: bool) -> Self {
-        Self { store, is_awaited, bytes: 0 }
+    pub(crate) fn new(store: &'a Store, checked: &'a CheckedValues, is_awaited: bool) -> Self {
+        Self { store, checked, is_awaited, bytes: 0 }
     }
 
     pub(crate) fn put(&mut self, op: &PutOp) -> bool {
@@ -110,7 +112,8 @@ impl<'a> QuickReads<'a> {
     }
 
     fn can_decide(&mut self, range: &KeyRange) -> bool {
-        self.find(range).is_some_and(|entries| entries.iter().all(|entry| entry.load_stored(false).is_ok()))
+        self.find(range)
+            .is_some_and(|entries| entries.iter().all(|entry| self.checked.load(entry, false).is_ok()))
     }
 
     fn can_return(&mut self, range: &KeyRange) -> bool {

@@ -33,7 +33,7 @@ impl std::fmt::Debug for Entry {
 }
 
 impl Entry {
-    fn record(&self) -> Record<'_> {
+    pub(super) fn record(&self) -> Record<'_> {
         parse(&self.block.heads[self.offset..])
     }
 

@@ -22,6 +22,7 @@ mod compaction;
 mod rewrite;
 mod repair;
 mod precheck;
+mod checked;
 mod stale;
 mod frozen;
 pub(crate) mod transfer;
@@ -40,6 +41,7 @@ mod record;
 mod revision;
 
 pub use block_list::BlockList;
+pub(crate) use checked::CheckedValues;
 pub(crate) use effort::{QuickReads, SOON_DONE_KEYS};
 pub use entry::Entry;
 pub use estimate::{Deletes, TOMBSTONE_BYTES};

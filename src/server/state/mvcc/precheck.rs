@@ -8,6 +8,7 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 use kvorum_core::types::Revision;
 
+use super::checked::CheckedValues;
 use super::effort::QUICK_BYTES_MAX;
 use super::entry::Entry;
 use super::op::{KeyRange, KeyValue, Op, PutOp, TxnOp};
@@ -44,25 +45,30 @@ impl Store {
         })
     }
 
-    pub(crate) fn can_decide_put(&self, op: &PutOp) -> bool {
-        !op.ignore_value || self.find_unreadable(&KeyRange::One(op.key.clone())).is_none()
+    pub(crate) fn can_decide_put(&self, op: &PutOp, checked: &CheckedValues) -> bool {
+        !op.ignore_value
+            || self
+                .current_entries(&KeyRange::One(op.key.clone()))
+                .iter()
+                .all(|entry| checked.load(entry, true).is_ok())
     }
 
     /// Checks only the branches that the transaction takes. The caller must be the store's writer.
-    pub(crate) fn can_decide_txn(&self, op: &TxnOp) -> bool {
-        let Ok(holds) = self.at_one_revision(|view| all_hold(&mut Verifying(view), &op.compares)) else {
+    pub(crate) fn can_decide_txn(&self, op: &TxnOp, checked: &CheckedValues) -> bool {
+        let Ok(holds) = self.at_one_revision(|view| all_hold(&mut Verifying(view, checked), &op.compares))
+        else {
             return false;
         };
         (if holds { &op.success } else { &op.failure }).iter().all(|step| match step {
-            Op::Put(op) => self.can_decide_put(op),
-            Op::Txn(op) => self.can_decide_txn(op),
+            Op::Put(op) => self.can_decide_put(op, checked),
+            Op::Txn(op) => self.can_decide_txn(op, checked),
             Op::Range(_) | Op::Delete(_) => true,
         })
     }
 }
 
 /// A view in which a cached value does not hide its damage on the disk.
-struct Verifying<'a, V>(&'a mut V);
+struct Verifying<'a, V>(&'a mut V, &'a CheckedValues);
 
 impl<V: View> View for Verifying<'_, V> {
     fn revision(&self) -> Revision {
@@ -78,6 +84,6 @@ impl<V: View> View for Verifying<'_, V> {
     }
 
     fn load(&mut self, entries: &[Entry]) -> Result<Vec<KeyValue>, Error> {
-        Ok(entries.iter().map(|entry| entry.load_stored(true)).collect::<Result<_, _>>()?)
+        Ok(entries.iter().map(|entry| self.1.load(entry, true)).collect::<Result<_, _>>()?)
     }
 }

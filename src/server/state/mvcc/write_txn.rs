@@ -12,6 +12,7 @@ use bytes::Bytes;
 use kvorum_core::types::{LeaseId, Revision};
 use parking_lot::RwLockWriteGuard;
 
+use super::checked::CheckedValues;
 use super::effort::SOON_DONE_KEYS;
 use super::entry::Entry;
 use super::estimate::of_key_value;
@@ -55,6 +56,7 @@ pub(crate) struct WriteTxn<'a> {
     events: Recorder<'a>,
     lease_changes: Vec<LeaseChange>,
     on_lease_changes: &'a dyn Fn(Vec<LeaseChange>),
+    checked: Option<&'a CheckedValues>,
     /// Bytes of copied values since the last write to disk.
     copied_bytes: usize,
     /// The memory that the response may still take. `None` once it has needed more.
@@ -76,6 +78,7 @@ impl<'a> WriteTxn<'a> {
             events: Recorder::new(limit),
             lease_changes: Vec::new(),
             on_lease_changes: &drop,
+            checked: None,
             copied_bytes: 0,
             is_response_unreadable: false,
             response_bytes_left: Some(store.response_bytes_max()),
@@ -85,6 +88,11 @@ impl<'a> WriteTxn<'a> {
     /// Passes the keys that move between leases to `apply`, in order and without the store's lock.
     pub(crate) fn on_lease_changes(self, apply: &'a dyn Fn(Vec<LeaseChange>)) -> Self {
         Self { on_lease_changes: apply, ..self }
+    }
+
+    /// Takes values from `checked` instead of reading them again.
+    pub(crate) fn with_checked(self, checked: &'a CheckedValues) -> Self {
+        Self { checked: Some(checked), ..self }
     }
 
     /// The revision that a read in this transaction sees: the next one as soon as something was written.
@@ -218,7 +226,7 @@ impl<'a> WriteTxn<'a> {
     fn get(&mut self, key: &[u8]) -> Result<Option<KeyValue>, Error> {
         let Some(place) = self.space.find(key, self.revision()) else { return Ok(None) };
         let entry = self.space.log.entry(place.location());
-        Ok(self.unlocked(|| Entry::load(&[entry]))?.pop())
+        Ok(View::load(self, &[entry])?.pop())
     }
 
     /// The previous values are left out unless somebody waits for them.
@@ -351,6 +359,15 @@ impl View for WriteTxn<'_> {
             RwLockWriteGuard::bump(&mut self.space);
         }
         Some(read(&self.space))
+    }
+
+    fn load(&mut self, entries: &[Entry]) -> Result<Vec<KeyValue>, Error> {
+        if let [entry] = entries
+            && let Some(kv) = self.checked.and_then(|checked| checked.get(entry))
+        {
+            return Ok(vec![kv]);
+        }
+        self.unlocked(|| Entry::load(entries))
     }
 }
 

@@ -9,7 +9,7 @@ use super::corruption::{open, save};
 use super::for_each_point;
 use super::member::{Member, files};
 use super::workload::{Step, apply, put, read_all, version};
-use crate::apply::{Command, codec};
+use crate::apply::{Command, Outcome, codec};
 use crate::engine::REPAIR_FEATURE_LEVEL;
 use crate::mvcc::{Compare, CompareResult, CompareTarget, Entry, KeyRange, PutOp, Rebuilt, Records, TxnOp};
 
@@ -137,6 +137,28 @@ fn cached_values_serve_clients_but_hide_no_damage() {
         assert!(!member.applier.reads_quickly(&command, false));
         assert!(!member.applier.can_read_values(&command, &|| false));
     }
+}
+
+#[test]
+fn a_compared_value_is_read_once_and_serves_one_entry() {
+    let fs = disk();
+    let mut member = running(&fs);
+    let stored = read_all(&member.applier.state()).unwrap();
+    let compare = |key: usize, value: usize| Compare {
+        range: KeyRange::One(stored[key].key.clone()),
+        target: CompareTarget::Value(stored[value].value.clone()),
+        result: CompareResult::Equal,
+    };
+    let txn = |compares| Command::Txn(TxnOp { compares, ..TxnOp::default() });
+    let command = txn(vec![compare(0, 0), compare(1, 1), compare(0, 0)]);
+    assert!(member.applier.can_read_values(&command, &|| false));
+
+    fs.truncate(&files(&fs, ".segment")[0].0, 0);
+    assert!(member.applier.reads_quickly(&txn(vec![compare(0, 1)]), false));
+    assert!(!member.applier.can_read_values(&txn(vec![compare(2, 2)]), &|| false));
+    let outcome = apply(&mut member.applier, command.clone());
+    assert!(matches!(outcome, Ok(Outcome::Txn(result)) if result.succeeded));
+    assert!(!member.applier.can_read_values(&command, &|| false));
 }
 
 #[test]
