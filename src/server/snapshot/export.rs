@@ -21,7 +21,9 @@ impl<'a> Export<'a> {
     /// Computes the size. It reads no values, so the first bytes of even a large snapshot follow soon.
     pub fn new(state: &'a Checkpoint) -> io::Result<Self> {
         let layout = Layout::measure(&|writer| {
-            state.visit_blank_records(&mut |record| write_record(writer, record))?;
+            state.visit_blank_records(&mut |record, value_len| {
+                writer.put_blank(&row_key(record), record.body.len() + value_len)
+            })?;
             finish_buckets(state, writer)
         })?;
         Ok(Self { state, layout })
@@ -36,7 +38,7 @@ impl<'a> Export<'a> {
     pub fn write_to(&self, out: &mut dyn Write) -> io::Result<()> {
         let mut hashing = HashingWriter { out, digest: Context::new(&SHA256) };
         self.layout.write(&mut hashing, &|writer| {
-            self.state.visit_records(&mut |record| write_record(writer, record))?;
+            self.state.visit_records(&mut |record| writer.put(&row_key(record), record.body))?;
             finish_buckets(self.state, writer)
         })?;
         hashing.flush()?;
@@ -46,8 +48,8 @@ impl<'a> Export<'a> {
     }
 }
 
-fn write_record(writer: &mut Writer<'_>, record: StoredRecord<'_>) -> io::Result<()> {
-    writer.put(&schema::encode_revision(record.main, record.sub, record.is_tombstone), record.body)
+fn row_key(record: StoredRecord<'_>) -> Vec<u8> {
+    schema::encode_revision(record.main, record.sub, record.is_tombstone)
 }
 
 /// Ends the bucket of the records, and writes all others. `StreamValidator` expects the leases next.

@@ -45,6 +45,18 @@ fn trees_of_every_shape_round_trip_and_have_no_branch_with_one_child() {
 }
 
 #[test]
+fn lengths_alone_give_the_size_of_the_file() {
+    for (count, value_bytes) in [(0, 0), (5000, 0), (500, 300), (50, 9000), (3, 100_000)] {
+        let rows = rows(count, value_bytes);
+        let layout = Layout::measure(&|writer| {
+            rows.iter().try_for_each(|(key, value)| writer.put_blank(key, value.len()))?;
+            writer.finish_bucket("rows")
+        });
+        assert_eq!(layout.unwrap().size(), write(&rows).len() as u64, "{count} rows");
+    }
+}
+
+#[test]
 fn structural_damage_is_reported() {
     let file = write(&rows(3, 9000));
     let branch = branches(&file).next().unwrap().id;

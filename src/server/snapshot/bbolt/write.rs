@@ -84,6 +84,11 @@ impl Writer<'_> {
         self.tree.put(&mut self.pages, key, value)
     }
 
+    /// Like [`Self::put`] with a value of `len` bytes, which are not written. Only for [`Layout::measure`].
+    pub(crate) fn put_blank(&mut self, key: &[u8], len: usize) -> io::Result<()> {
+        self.tree.put_key(&mut self.pages, key, len)
+    }
+
     /// Names the current bucket and starts the next.
     pub(crate) fn finish_bucket(&mut self, name: &'static str) -> io::Result<()> {
         let root = std::mem::take(&mut self.tree).finish(&mut self.pages)?;
@@ -98,6 +103,8 @@ struct Tree {
     flags: u32,
     /// The key and value lengths in the open leaf.
     lengths: Vec<(usize, usize)>,
+    /// Their sum. `data` is shorter if values are blank.
+    data_bytes: usize,
     data: Vec<u8>,
     /// The children of the open branch of each level, from the bottom up.
     branches: Vec<Vec<Child>>,
@@ -110,14 +117,20 @@ struct Child {
 
 impl Tree {
     fn put(&mut self, pages: &mut Pages<'_>, key: &[u8], value: &[u8]) -> io::Result<()> {
+        self.put_key(pages, key, value.len())?;
+        self.data.extend_from_slice(value);
+        Ok(())
+    }
+
+    fn put_key(&mut self, pages: &mut Pages<'_>, key: &[u8], value_len: usize) -> io::Result<()> {
         let table_bytes = HEADER_BYTES + (self.lengths.len() + 1) * ELEMENT_BYTES;
-        if !self.lengths.is_empty() && table_bytes + self.data.len() + key.len() + value.len() > LEAF_BYTES {
+        if !self.lengths.is_empty() && table_bytes + self.data_bytes + key.len() + value_len > LEAF_BYTES {
             let leaf = self.write_leaf(pages)?;
             self.add_child(pages, leaf)?;
         }
-        self.lengths.push((key.len(), value.len()));
+        self.lengths.push((key.len(), value_len));
+        self.data_bytes += key.len() + value_len;
         self.data.extend_from_slice(key);
-        self.data.extend_from_slice(value);
         Ok(())
     }
 
@@ -154,7 +167,7 @@ impl Tree {
             table.extend(fields.map(u32::to_le_bytes).as_flattened());
             position += key + value;
         }
-        let page = pages.write_node(LEAF_PAGE, &table, &self.data)?;
+        let page = pages.write_node(LEAF_PAGE, &table, &self.data, std::mem::take(&mut self.data_bytes))?;
         self.data.clear();
         Ok(Child { first_key, page })
     }
@@ -170,7 +183,7 @@ fn write_branch(pages: &mut Pages<'_>, children: &[Child]) -> io::Result<Child> 
     }
     Ok(Child {
         first_key: children[0].first_key.clone(),
-        page: pages.write_node(BRANCH_PAGE, &table, &keys)?,
+        page: pages.write_node(BRANCH_PAGE, &table, &keys, keys.len())?,
     })
 }
 
@@ -180,9 +193,9 @@ struct Pages<'a> {
 }
 
 impl Pages<'_> {
-    /// Writes a node, padded to whole pages, and returns its first page.
-    fn write_node(&mut self, kind: u16, table: &[u8], data: &[u8]) -> io::Result<u64> {
-        let bytes = HEADER_BYTES + table.len() + data.len();
+    /// Writes a node, padded to whole pages, and returns its first page. It has space for `data_bytes` of data.
+    fn write_node(&mut self, kind: u16, table: &[u8], data: &[u8], data_bytes: usize) -> io::Result<u64> {
+        let bytes = HEADER_BYTES + table.len() + data_bytes;
         let (id, pages) = (self.next, bytes.div_ceil(PAGE_BYTES));
         let mut header = Vec::with_capacity(HEADER_BYTES);
         let count = (table.len() / ELEMENT_BYTES) as u16;

@@ -21,10 +21,10 @@ impl Checkpoint {
         self.space.visit_records(visit)
     }
 
-    /// Visits records of the same sizes as [`Checkpoint::visit_records`] does, without reading their values.
+    /// Visits the same records as [`Checkpoint::visit_records`], each with the length of its value instead of the bytes.
     pub fn visit_blank_records(
         &self,
-        visit: &mut dyn FnMut(StoredRecord<'_>) -> io::Result<()>,
+        visit: &mut dyn FnMut(StoredRecord<'_>, usize) -> io::Result<()>,
     ) -> io::Result<()> {
         self.space.visit_blank_records(visit)
     }

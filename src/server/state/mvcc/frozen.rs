@@ -50,19 +50,22 @@ impl Frozen {
         Ok(())
     }
 
-    /// Like [`Self::visit_records`], but each value is as many zeros. It does not read the disk.
+    /// Like [`Self::visit_records`], but leaves the bytes of each value out of the body, and passes their number. It does
+    /// not read the disk.
     pub(crate) fn visit_blank_records(
         &self,
-        visit: &mut dyn FnMut(StoredRecord<'_>) -> io::Result<()>,
+        visit: &mut dyn FnMut(StoredRecord<'_>, usize) -> io::Result<()>,
     ) -> io::Result<()> {
         let mut body = Vec::new();
         for (_, head) in self.chunks.iter().flat_map(|chunk| chunk.block.live_heads(&chunk.dead)) {
             let (Record { stamp, tombstone, .. }, len) = (head, ValueRef::of(&head).range().len());
             body.clear();
             let after = head.encode_until_value(len, &mut body);
-            body.resize(body.len() + len, 0);
             body.extend_from_slice(after);
-            visit(StoredRecord { main: stamp.main, sub: stamp.sub, is_tombstone: tombstone, body: &body })?;
+            visit(
+                StoredRecord { main: stamp.main, sub: stamp.sub, is_tombstone: tombstone, body: &body },
+                len,
+            )?;
         }
         Ok(())
     }
