@@ -241,10 +241,10 @@ impl Block {
     }
 
     /// Returns the live records with their values.
-    pub(super) fn expand(&self, dead: &[u32]) -> io::Result<Bytes> {
+    pub(super) fn expand(&self, dead: &[u32], bases: &mut VerifiedBases) -> io::Result<Bytes> {
         let (values, mut out) = (self.read_all()?, Vec::with_capacity(self.len()));
         for (_, head) in self.live_heads(dead) {
-            head.encode_with_value(&values.get(ValueRef::of(&head))?, &mut out);
+            head.encode_with_value(&values.get_for_copy(ValueRef::of(&head), bases)?, &mut out);
         }
         Ok(out.into())
     }
@@ -278,6 +278,16 @@ impl Values {
         match &self.0 {
             Source::Disk(values) if reference.len > 0 => {
                 values.get_for_client(reference.range(), reference.checksum, recent)
+            }
+            _ => self.get(reference),
+        }
+    }
+
+    /// See [`StoredValues::get_for_copy`].
+    fn get_for_copy(&self, reference: ValueRef, bases: &mut VerifiedBases) -> io::Result<Bytes> {
+        match &self.0 {
+            Source::Disk(values) if reference.len > 0 => {
+                values.get_for_copy(reference.range(), reference.checksum, bases)
             }
             _ => self.get(reference),
         }

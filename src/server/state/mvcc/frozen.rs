@@ -6,7 +6,7 @@ use std::io;
 use bytes::Bytes;
 use kvorum_core::types::Revision;
 use kvorum_storage::compression;
-use kvorum_storage::segments::Segments;
+use kvorum_storage::segments::{Segments, VerifiedBases};
 
 use super::block::{COMPRESSED_BYTES_MIN, ValueRef};
 use super::hash::HashKv;
@@ -41,9 +41,10 @@ impl Frozen {
         &self,
         visit: &mut dyn FnMut(StoredRecord<'_>) -> io::Result<()>,
     ) -> io::Result<()> {
+        let mut bases = VerifiedBases::default();
         for chunk in &self.chunks {
-            for (_, Record { stamp, tombstone, body, .. }) in log::records(&chunk.block.expand(&chunk.dead)?)
-            {
+            let records = chunk.block.expand(&chunk.dead, &mut bases)?;
+            for (_, Record { stamp, tombstone, body, .. }) in log::records(&records) {
                 visit(StoredRecord { main: stamp.main, sub: stamp.sub, is_tombstone: tombstone, body })?;
             }
         }
@@ -72,9 +73,10 @@ impl Frozen {
 
     /// Returns the full records in order, in nonempty pieces, each with its number of records.
     pub(crate) fn pieces(&self) -> impl Iterator<Item = io::Result<(Bytes, u64)>> {
-        self.chunks.iter().filter_map(|SharedChunk { block, dead }| {
+        let mut bases = VerifiedBases::default();
+        self.chunks.iter().filter_map(move |SharedChunk { block, dead }| {
             let count = block.live_heads(dead).count() as u64;
-            (count > 0).then(|| Ok((block.expand(dead)?, count)))
+            (count > 0).then(|| Ok((block.expand(dead, &mut bases)?, count)))
         })
     }
 

@@ -6,7 +6,8 @@
 //! A block enters when long ranges have read so many of its values one by one that reading all of it is cheaper. These
 //! misses are forgotten whenever their blocks exceed the capacity, so a range across a larger store caches little.
 //!
-//! Only the reads of clients and the encoder use the cache. Whatever verifies, repairs or copies a store reads the disk.
+//! Only the reads of clients and the encoder use the cache in place of the disk. A snapshot uses it only to avoid
+//! decompression, and still verifies the stored bytes. Whatever else verifies, repairs or copies a store ignores it.
 
 use std::collections::{HashMap, VecDeque};
 use std::ops::Range;

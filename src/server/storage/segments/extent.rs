@@ -187,8 +187,14 @@ impl VerifiedBases {
     /// Keeps the set at about 0.5 MiB.
     const VALUES_MAX: usize = 28_000;
 
-    fn contains(&self, segment: u64, base: BaseRef) -> bool {
-        self.segment == segment && self.values.contains(&(base.offset, base.stored_len as usize))
+    /// Verifies the stored bytes of a base, unless this pass has done so.
+    fn verify(&mut self, segment: &Segment, base: BaseRef) -> io::Result<()> {
+        let stored_len = base.stored_len as usize;
+        if self.segment != segment.id || !self.values.contains(&(base.offset, stored_len)) {
+            segment.verify_base(base)?;
+            self.add(segment.id, base.offset, stored_len);
+        }
+        Ok(())
     }
 
     fn add(&mut self, segment: u64, offset: u64, stored_len: usize) {
@@ -242,14 +248,10 @@ impl StoredValues {
             None => {
                 let stored = self.extent.stored(range);
                 bases.add(segment.id, self.extent.values_offset() + stored.start as u64, stored.len());
+                Ok(())
             }
-            Some(base) if bases.contains(segment.id, base) => {}
-            Some(base) => {
-                segment.verify_base(base)?;
-                bases.add(segment.id, base.offset, base.stored_len as usize);
-            }
+            Some(base) => bases.verify(segment, base),
         }
-        Ok(())
     }
 
     /// Returns the zstd frame of a value that is intact and compressed without a base.
@@ -261,6 +263,24 @@ impl StoredValues {
     /// Returns one value, if its CRC-32C is `checksum`. A mismatch marks the segment as damaged.
     pub fn get(&self, range: Range<usize>, checksum: u32) -> io::Result<Bytes> {
         self.decode(range, checksum, |base| self.extent.segment.read_base(base, self.may_block))
+    }
+
+    /// Like [`Self::get`], but decompresses no value or base that is in the cache, and offers it the bases. It still
+    /// verifies the stored bytes of both, so the cache hides no damage. May wait for the disk.
+    pub fn get_for_copy(
+        &self,
+        range: Range<usize>,
+        checksum: u32,
+        bases: &mut VerifiedBases,
+    ) -> io::Result<Bytes> {
+        if let Some(value) = self.extent.decoded(range.clone(), checksum) {
+            return self.verify_with_base(range, checksum, bases).map(|()| value);
+        }
+        let segment = &self.extent.segment;
+        self.decode(range, checksum, |base| match segment.cached_base(base) {
+            Some(value) => bases.verify(segment, base).map(|()| value),
+            None => segment.read_and_offer_base(base, true),
+        })
     }
 
     /// Like [`Self::get`], but takes bases from `recent` or the cache, and offers the cache what it decompresses.

@@ -294,3 +294,23 @@ fn a_cached_block_returns_only_its_intact_plain_values() {
     fs.truncate(&path, 0);
     assert_eq!([0, 1, 2].map(read), [None, intact, None]);
 }
+
+#[test]
+fn a_copy_notices_a_damaged_base_although_it_is_cached() {
+    let fs = Forgetful::default();
+    let segments = open(&fs, 1 << 20);
+    segments.enable_cache(1 << 20);
+    segments.tolerate_damage();
+    // The cache holds the base and the last delta.
+    let blocks = [0, 1, 2].map(|number| append(&segments, &[(1, version(1, number))]).unwrap());
+    let copy = |block: &Written| {
+        let (range, value) = &block.values[0];
+        let stored = block.extent.clone().read_values(range.clone(), true).unwrap();
+        stored.get_for_copy(range.clone(), crc32c::crc32c(value), &mut VerifiedBases::default()).ok()
+    };
+    assert_eq!(blocks.each_ref().map(copy), [0, 1, 2].map(|number| Some(Bytes::from(version(1, number)))));
+
+    let base = &blocks[0].extent;
+    fs.flip(&segments.directory.segment_path(base.segment_id()), base.end() as usize - 1);
+    assert_eq!(blocks.each_ref().map(copy), [None, None, None]);
+}
