@@ -1,6 +1,7 @@
 //! Streams a snapshot through zstd, and age if the store has recipients, into the store.
 
 use std::io::{self, Write};
+use std::thread;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -24,6 +25,7 @@ use crate::store::Store;
 /// S3 allows 10,000 parts, so a compressed backup can have 78 GiB.
 const PART_BYTES: usize = 8 << 20;
 const CONCURRENT_PARTS: usize = 2;
+const UNCOPIED_CHUNKS_MAX: usize = 16;
 /// Cleanup must not delay the error of an unreachable store for long.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -120,12 +122,22 @@ async fn upload_compressed<W: Write + Send + 'static>(
     Ok(sent)
 }
 
-fn compress<W: Write>(mut input: Reader, copy: &mut impl Write, output: W) -> Result<W> {
+/// Writes `copy` on another thread, because it hashes and checks the snapshot.
+fn compress<W: Write>(mut input: Reader, copy: &mut (impl Write + Send), output: W) -> Result<W> {
     let mut encoder = zstd::Encoder::new(output, COMPRESSION_LEVEL).map_err(compression_failed)?;
-    while let Some(chunk) = input.next_chunk() {
-        copy.write_all(&chunk).map_err(|error| copy_failed("the snapshot", &error))?;
-        encoder.write_all(&chunk).map_err(compression_failed)?;
-    }
+    thread::scope(|scope| -> Result<()> {
+        let (sender, chunks) = std::sync::mpsc::sync_channel::<Bytes>(UNCOPIED_CHUNKS_MAX);
+        let write_copy = move || chunks.into_iter().try_for_each(|chunk| copy.write_all(&chunk));
+        let copying = thread::Builder::new().spawn_scoped(scope, write_copy).map_err(compression_failed)?;
+        while let Some(chunk) = input.next_chunk()
+            && sender.send(chunk.clone()).is_ok()
+        {
+            encoder.write_all(&chunk).map_err(compression_failed)?;
+        }
+        drop(sender);
+        let copied = copying.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+        copied.map_err(|error| copy_failed("the snapshot", &error))
+    })?;
     encoder.finish().map_err(compression_failed)
 }
 
