@@ -1,9 +1,8 @@
 //! Operations on snapshot files. None of them modifies the file.
 
-use std::io::{BufRead, Read};
 use std::path::Path;
 
-use aws_lc_rs::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
+use aws_lc_rs::digest::{Digest, SHA256_OUTPUT_LEN};
 use kvorum_core::membership::AlarmKind;
 use kvorum_core::transfer::switch::is_fence;
 use kvorum_core::types::Revision;
@@ -15,7 +14,7 @@ use crate::import::{
     load_into, read_applied, read_compacted, read_fingerprint, scan_records, validate_records,
 };
 use crate::schema::{bucket, decode_alarm};
-use crate::source::FileSource;
+use crate::source::{FileSource, HashingSource};
 use crate::{Applied, Error, FileError, HashKv, Progress, Snapshot, Source, Status, StoredRecord, Summary};
 
 /// The values of a larger file are hashed from a temporary file, if one can be created.
@@ -37,7 +36,7 @@ pub fn verify(path: &Path, progress: Progress<'_>) -> Result<(), FileError> {
 
 /// Checks the structure of the file, and its checksum if it has one.
 pub fn status(path: &Path, progress: Progress<'_>) -> Result<Status, FileError> {
-    read_file(path, Checksum::VerifyIfPresent, progress, crate::status::read)
+    read_file_once(path, Checksum::VerifyIfPresent, progress, crate::status::read)
         .map_err(|error| error.in_file(path))
 }
 
@@ -59,7 +58,7 @@ pub fn load_file(
     segments: Option<&Segments>,
     progress: Progress<'_>,
 ) -> Result<Snapshot, FileError> {
-    read_file(path, checksum, progress, |source, progress| load_into(source, bump, segments, progress))
+    read_file_once(path, checksum, progress, |source, progress| load_into(source, bump, segments, progress))
         .map_err(|error| error.in_file(path))
 }
 
@@ -139,6 +138,24 @@ fn read_file<T>(
     Ok(result)
 }
 
+/// Like [`read_file`], but hashes while `read` runs. So `read` must pass on no data except in its result.
+fn read_file_once<T>(
+    path: &Path,
+    checksum: Checksum,
+    progress: Progress<'_>,
+    read: impl FnOnce(&dyn Source, Progress<'_>) -> Result<T, Error>,
+) -> Result<T, Error> {
+    let file = FileSource::open(path)?;
+    if checksum == Checksum::Ignore || !has_checksum(&file) {
+        return read_file(path, checksum, progress, read);
+    }
+    let hashing = HashingSource::new(&file, checksum_offset(&file));
+    let result = read(&hashing, progress);
+    // A wrong checksum explains any other error.
+    compare_checksum(&file, hashing.finish(|_| {})?)?;
+    result.inspect(|_| progress(file.size(), file.size()))
+}
+
 /// The size of a database is a multiple of 512.
 fn has_checksum(file: &FileSource) -> bool {
     file.size() % 512 == SHA256_OUTPUT_LEN as u64
@@ -150,16 +167,17 @@ fn verify_checksum(file: &FileSource, progress: Progress<'_>) -> Result<(), Erro
         Database::open(file, progress)?;
         return Err(Error::ChecksumMissing);
     }
-    let mut database = file.reader().take(file.size() - SHA256_OUTPUT_LEN as u64);
-    let mut digest = Context::new(&SHA256);
-    while let block @ [_, ..] = database.fill_buf()? {
-        digest.update(block);
-        let count = block.len();
-        database.consume(count);
-        progress(file.size() - database.limit(), file.size());
-    }
-    let (mut expected, found) = ([0; SHA256_OUTPUT_LEN], digest.finish());
-    database.into_inner().read_exact(&mut expected)?;
+    let hashing = HashingSource::new(file, checksum_offset(file));
+    compare_checksum(file, hashing.finish(|done| progress(done + SHA256_OUTPUT_LEN as u64, file.size()))?)
+}
+
+fn checksum_offset(file: &FileSource) -> u64 {
+    file.size() - SHA256_OUTPUT_LEN as u64
+}
+
+fn compare_checksum(file: &FileSource, found: Digest) -> Result<(), Error> {
+    let mut expected = [0; SHA256_OUTPUT_LEN];
+    file.read_exact_at(&mut expected, checksum_offset(file))?;
     if found.as_ref() != expected {
         return Err(Error::ChecksumMismatch { expected: hex::encode(expected), found: hex::encode(found) });
     }

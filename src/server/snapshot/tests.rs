@@ -162,6 +162,21 @@ fn progress_rises_to_the_file_size() {
 }
 
 #[test]
+fn damage_anywhere_is_reported_as_a_wrong_checksum() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let intact = export(import(&database(&history()), 0).unwrap());
+    for offset in (0..intact.len()).step_by(2048) {
+        let mut bytes = intact.clone();
+        bytes[offset] ^= 1;
+        std::fs::write(&file, &bytes).unwrap();
+        let expected = verify(file.path(), &|_, _| {}).unwrap_err().to_string();
+        assert_eq!(status(file.path(), &|_, _| {}).unwrap_err().to_string(), expected);
+        let loaded = load_file(file.path(), Checksum::Require, 0, None, &|_, _| {});
+        assert_eq!(loaded.err().unwrap().to_string(), expected);
+    }
+}
+
+#[test]
 fn values_leave_memory_while_they_are_loaded() {
     let large = |version| {
         let (bucket, key, pair) = put("a", version + 1, 2, version);
