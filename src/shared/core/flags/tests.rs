@@ -433,7 +433,11 @@ fn the_discovery_service_has_a_part_of_the_file() {
 #[test]
 fn wrong_files() {
     for (text, problem) in [
-        ("heartbeat-interval: abc", "configuration file: heartbeat-interval: \"abc\": expected an integer"),
+        (
+            "heartbeat-interval: abc",
+            "configuration file: heartbeat-interval: \"abc\": expected an integer; \
+             use a whole number of milliseconds, such as 100",
+        ),
         (
             "watch-progress-notify-interval: 10m",
             "configuration file: watch-progress-notify-interval: \"10m\": \
