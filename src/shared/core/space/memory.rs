@@ -60,7 +60,7 @@ parts! {
     Proposals = (limit / 48).min(8 * MIB), "Proposals over 1 KiB, with what they add to the index", "Requests wait";
     WalBacklog = limit / 4, "Entries that wait for a slow WAL", "Proposals over 1 KiB get `etcdserver: too many requests`";
     WalCache = (limit / 32).min(16 * MIB), "Cached WAL entries", "Entries are read from disk";
-    ValueCache = (limit / 32).min(64 * MIB), "Decompressed values", "Values are decompressed again";
+    ValueCache = (limit / 32).min(64 * MIB), "Cached values", "Values are read or decompressed again";
     UnpackedEntries = (limit / 128).min(4 * MIB), "Decompressed entries that wait to be applied", "Entries are decompressed again";
     Events = limit / 128, "The events of one write", "Watchers read from the history";
     WatchQueues = limit / 16, "Events that watchers have not received", "Watchers read from the history";
