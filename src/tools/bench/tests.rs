@@ -66,10 +66,14 @@ fn the_bulk_benchmark_counts_the_bytes_between_members() {
         let (code, page, log) =
             outcome(command.args(["--kvorum", program("kvorum"), "--etcd"]).arg(etcd().path)).await;
         assert_eq!(code, Some(0), "{log}");
-        let (_, cells) = page.split_once("| MB between members | ").expect(&page);
-        let megabytes: Vec<f64> = cells.split(" | ").take(2).map(|cell| cell.parse().unwrap()).collect();
-        // Two followers each get 1 MB of Pods, which etcd does not compress.
-        assert!(megabytes[0] > 0.1 && megabytes[1] > 1.9, "{page}");
+        let rows: Vec<_> = page.split("| MB between members | ").skip(1).collect();
+        assert_eq!(rows.len(), 2, "{page}");
+        for cells in rows {
+            let megabytes: Vec<f64> = cells.split(" | ").take(2).map(|cell| cell.parse().unwrap()).collect();
+            // Two followers each get 1 MB of Pods, which etcd does not compress.
+            assert!(megabytes[0] > 0.1 && megabytes[1] > 1.9, "{page}");
+            assert!(megabytes[0] < megabytes[1] / 2.0, "{page}");
+        }
         assert_eq!(files_in(ctx.dir()), [""; 0]);
     });
 }

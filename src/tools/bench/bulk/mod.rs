@@ -53,7 +53,7 @@ pub(crate) struct Flags {
 
 #[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 enum Workload {
-    /// Create Pods in bulk
+    /// Create Pods in bulk, and then update each
     Create,
     /// Back up, bring a member back, replace a member and restore
     Maintenance,
@@ -120,9 +120,17 @@ impl Contender<'_> {
 
     async fn create_pods(&self) -> Result<Results> {
         let mut cluster = Cluster::start(self.spec(Duration::ZERO, &[])).await?;
-        let outcome = cost::measure(&mut cluster, async |cluster| self.write_pods(cluster, 0).await).await;
-        let cost = cluster.finish(outcome, self.flags.keep);
-        Ok(vec![self.report("create Pods in bulk", cost.map(cost::Cost::with_traffic))?])
+        let outcome = async {
+            let mut results = Results::new();
+            for (version, title) in [(0, "create Pods in bulk"), (1, "update Pods in bulk")] {
+                let write = async |cluster: &mut Cluster| self.write_pods(cluster, version).await;
+                let cost = cost::measure(&mut cluster, write).await;
+                results.push(self.report(title, cost.map(cost::Cost::with_traffic))?);
+            }
+            Ok(results)
+        }
+        .await;
+        cluster.finish(outcome, self.flags.keep)
     }
 
     /// Writes one version of all Pods.
