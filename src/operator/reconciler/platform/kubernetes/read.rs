@@ -129,11 +129,10 @@ impl Kubernetes {
         let claims = claims.map_err(|error| failed("list PVCs", error))?;
         let clusters = self.api::<KvorumCluster>().list_metadata(&ListParams::default()).await;
         let clusters = clusters.map_err(|error| failed("list KvorumClusters", error))?;
-        let live = clusters.iter().filter(|other| other.metadata.deletion_timestamp.is_none());
-        let live: Vec<_> = live.map(ResourceExt::name_any).collect();
+        let clusters: Vec<_> = clusters.into_iter().map(|other| other.metadata).collect();
         Ok(claims
             .iter()
-            .find(|claim| volumes::is_predecessor(*claim, cluster, &live))
+            .find(|claim| volumes::is_predecessor(*claim, cluster, &clusters))
             .map(ResourceExt::name_any))
     }
 

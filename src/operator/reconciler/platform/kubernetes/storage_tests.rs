@@ -144,13 +144,23 @@ fn a_recently_scheduled_pod_is_starting() {
 #[test]
 fn only_a_pvc_with_the_data_of_the_same_release_is_a_predecessor() {
     let cluster = json!({
-        "metadata": { "name": "new", "annotations": { "kvorum.dev/predecessor-claim": "data-etcd-0" } },
+        "metadata": {
+            "name": "new",
+            "creationTimestamp": "2027-01-02T00:00:00Z",
+            "annotations": { "kvorum.dev/predecessor-claim": "data-etcd-0" },
+        },
         "spec": { "storage": { "labels": { "charts.kvorum.dev/release": "ours.etcd" } } },
     });
     let cluster = serde_json::from_value(cluster).unwrap();
+    let clusters: Vec<_> = serde_json::from_value(json!([
+        { "name": "live", "creationTimestamp": "2027-01-02T00:00:00Z" },
+        { "name": "reverted", "creationTimestamp": "2027-01-03T00:00:00Z" },
+        { "name": "deleted", "creationTimestamp": "2027-01-01T00:00:00Z", "deletionTimestamp": "2027-01-02T00:00:00Z" },
+    ]))
+    .unwrap();
     let check = |metadata: Value| {
         let claim: PersistentVolumeClaim = serde_json::from_value(json!({ "metadata": metadata })).unwrap();
-        super::volumes::is_predecessor(&claim, &cluster, &["new".to_owned(), "live".to_owned()])
+        super::volumes::is_predecessor(&claim, &cluster, &clusters)
     };
     let member = |owner: &str, release: &str, cluster_id: Option<&str>| {
         let mut annotations = json!({ "kvorum.dev/owner-uid": "1", "kvorum.dev/voters": "0" });
@@ -158,7 +168,13 @@ fn only_a_pvc_with_the_data_of_the_same_release_is_a_predecessor() {
         json!({ "labels": { "kvorum.dev/cluster": owner, "charts.kvorum.dev/release": release }, "annotations": annotations })
     };
     assert!(check(json!({ "name": "data-etcd-0" })) && !check(json!({ "name": "other" })));
-    for (owner, release) in [("gone", "ours.etcd"), ("live", "ours.etcd"), ("gone", "ours.alias")] {
+    for (owner, release) in [
+        ("gone", "ours.etcd"),
+        ("live", "ours.etcd"),
+        ("gone", "ours.alias"),
+        ("reverted", "ours.alias"),
+        ("deleted", "ours.alias"),
+    ] {
         assert!(check(member(owner, release, Some("c1"))), "{owner} {release}");
     }
     for (owner, release, cluster_id) in [

@@ -6,6 +6,7 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use k8s_openapi::api::storage::v1::StorageClass;
 use kube::ResourceExt;
+use kube::api::ObjectMeta;
 use kvorum_api::{KvorumCluster, KvorumClusterSpec};
 use kvorum_planner::names::{CLUSTER_LABEL, MemberName, PREDECESSOR_CLAIM, RELEASE_LABEL};
 use kvorum_planner::observed::Growth;
@@ -157,9 +158,13 @@ pub(super) fn may_hold_member(claim: &PersistentVolumeClaim) -> bool {
 
 /// Returns whether the PVC is the one that [`PREDECESSOR_CLAIM`] names, or has the data of the same release under another name.
 ///
-/// A release can use a chart twice, under different aliases. So a PVC of another alias counts only if its cluster is not
-/// among the `live` ones.
-pub(super) fn is_predecessor(claim: &impl ResourceExt, cluster: &KvorumCluster, live: &[String]) -> bool {
+/// A release can use a chart twice, under different aliases. So a PVC of another alias does not count if its cluster is
+/// one of `clusters` that was there first. A newer one is a reverted rename, which is about to delete this cluster.
+pub(super) fn is_predecessor(
+    claim: &impl ResourceExt,
+    cluster: &KvorumCluster,
+    clusters: &[ObjectMeta],
+) -> bool {
     if claim.meta().deletion_timestamp.is_some() {
         return false;
     }
@@ -175,10 +180,15 @@ pub(super) fn is_predecessor(claim: &impl ResourceExt, cluster: &KvorumCluster, 
     let annotations = parse_annotations(claim.annotations()).ok().flatten();
     let has_data =
         annotations.is_some_and(|annotations| annotations.cluster_id.is_some() && !annotations.retired);
+    let is_sibling = |other: &ObjectMeta| {
+        other.name.as_ref() == Some(owner)
+            && other.deletion_timestamp.is_none()
+            && other.creation_timestamp <= cluster.metadata.creation_timestamp
+    };
     has_data
         && *owner != cluster.name_any()
         && release == old_release
-        && (path == old_path || !live.contains(owner))
+        && (path == old_path || !clusters.iter().any(is_sibling))
 }
 
 /// The state of an expansion whose file system the kubelet has not resized under a running Pod.
