@@ -75,7 +75,8 @@ impl Http {
 /// The HTTP versions that a port accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Versions {
-    /// A gRPC client fails to connect, and so sends its calls to other members.
+    /// A gRPC client fails to connect, and so sends its calls to other members. Each response has `Connection: close`,
+    /// because the next stage would close an idle connection just when its client tries again.
     Http1Only,
     Any,
 }
@@ -312,7 +313,8 @@ pub(super) async fn serve_connection(mut stream: Stream, slot: ConnectionSlot, s
     let ended = match current.versions {
         // `serve_connection_with_upgrades` would ignore `http1_only`.
         Versions::Http1Only => {
-            let builder = builder.http1_only();
+            let mut builder = builder.http1_only();
+            builder.http1().keep_alive(false);
             let connection = pin!(builder.serve_connection(io, service));
             drive(connection, output, remote, over, |connection| connection.graceful_shutdown()).await
         }

@@ -26,6 +26,10 @@ struct Served {
 
 /// Serves a connection on which the client has already sent `first`. A POST is never read.
 async fn serve(first: &[u8], header_timeout: Duration) -> Served {
+    serve_versions(Versions::Any, first, header_timeout).await
+}
+
+async fn serve_versions(versions: Versions, first: &[u8], header_timeout: Duration) -> Served {
     let keepalive = Keepalive { interval: None, timeout: WAIT_TIMEOUT };
     let http =
         Http { streams_max: 0, memory_bytes: None, request_bytes_max: 3 << 19, keepalive, header_timeout };
@@ -40,7 +44,7 @@ async fn serve(first: &[u8], header_timeout: Duration) -> Served {
     let pool = Pool::new(1);
     let slot = pool.slot(pool.permits.clone().try_acquire_owned().unwrap(), &server);
     let footprint = slot.client.footprint.clone();
-    let task = tokio::spawn(serve_connection(server.into(), slot, Stage::new(routes, Versions::Any), http));
+    let task = tokio::spawn(serve_connection(server.into(), slot, Stage::new(routes, versions), http));
     Served { client: BufReader::new(client), footprint, task }
 }
 
@@ -106,6 +110,15 @@ async fn an_idle_connection_is_kept_and_its_next_headers_are_bounded() {
     served.read_http1_response().await;
     served.send(b"G").await;
     assert!(served.ends().await);
+}
+
+#[tokio::test]
+async fn a_member_that_is_not_running_announces_that_it_closes_the_connection() {
+    let mut served = serve_versions(Versions::Http1Only, REQUEST.as_bytes(), WAIT_TIMEOUT).await;
+    let mut response = String::new();
+    tokio::time::timeout(WAIT_TIMEOUT, served.client.read_to_string(&mut response)).await.unwrap().unwrap();
+    assert!(response.contains("\r\nconnection: close\r\n"), "{response}");
+    assert!(response.ends_with("\r\n\r\nok"), "{response}");
 }
 
 #[tokio::test]
