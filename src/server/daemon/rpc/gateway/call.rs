@@ -11,7 +11,6 @@ use futures::stream::{self, BoxStream};
 use futures::{FutureExt, Stream, StreamExt};
 use http::{Method, Request, Uri, Version};
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, timeout_at};
 use tonic::{Code, Status};
 use tower::ServiceExt;
 
@@ -22,8 +21,8 @@ use super::reply::{Reply, ResponseMemory};
 use super::split::Splitter;
 use super::table::Route;
 use super::{Options, decode};
-use crate::rpc::limits::memory::{self, Uploads};
-use crate::rpc::limits::shares::{Account, PoolPermit};
+use crate::rpc::limits::memory::{self, Upload, Uploads};
+use crate::rpc::limits::shares::Account;
 use crate::rpc::pipeline::observe::Origin;
 use crate::rpc::wire::status;
 
@@ -150,12 +149,6 @@ pub(super) struct Input {
     object_bytes_max: usize,
 }
 
-/// The right to read the rest of a large object.
-struct Upload {
-    permit: PoolPermit,
-    deadline: Instant,
-}
-
 impl Input {
     /// Reads the next JSON object and returns it as a gRPC frame. A large frame holds its memory until it is dropped.
     pub(super) async fn next_frame(&mut self) -> Result<Option<Bytes>, Status> {
@@ -168,7 +161,7 @@ impl Input {
         let descriptor = self.route.method.input();
         let convert = convert(self.account.line(), json.len(), move || {
             let data = decode::frame(descriptor, &json)?;
-            Ok(Bytes::from_owner(ReservedData { data, _memory: upload.map(|upload| upload.permit) }))
+            Ok(Bytes::from_owner(ReservedData { data, _memory: upload.and_then(Upload::into_permit) }))
         });
         convert.await.map(Some)
     }
@@ -184,15 +177,14 @@ impl Input {
                 && self.splitter.buffered_bytes() > memory::SMALL_BYTES
             {
                 let bytes = self.object_bytes_max;
-                let permit =
-                    uploads.reserve(&self.account, bytes, bytes.saturating_mul(REQUEST_COPIES)).await?;
-                *upload = Some(Upload { permit, deadline: Instant::now() + memory::TIMEOUT });
+                *upload =
+                    Some(uploads.reserve(&self.account, bytes, bytes.saturating_mul(REQUEST_COPIES)).await?);
             }
             let chunk = match upload {
-                Some(upload) => timeout_at(upload.deadline, self.chunks.next()).await,
-                None => Ok(self.chunks.next().await),
+                Some(upload) => upload.receive(self.splitter.allocated_bytes(), self.chunks.next()).await?,
+                None => self.chunks.next().await,
             };
-            match chunk.map_err(|_| status::slow_upload())? {
+            match chunk {
                 Some(Ok(chunk)) => self.splitter.push(&chunk),
                 Some(Err(error)) => {
                     return Err(Status::cancelled(format!("cannot read the request: {error}")));

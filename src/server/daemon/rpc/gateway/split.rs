@@ -36,6 +36,10 @@ impl Splitter {
         self.buffer.len()
     }
 
+    pub(super) fn allocated_bytes(&self) -> usize {
+        self.buffer.capacity()
+    }
+
     /// Returns the next complete object, or `None` if it needs more input.
     pub(super) fn next_object(&mut self) -> Result<Option<Bytes>, Status> {
         let whitespace = self.buffer.len() - self.buffer.trim_ascii_start().len();

@@ -72,6 +72,10 @@ pub(in crate::rpc) fn slow_upload() -> Status {
     RefusalCause::SlowUpload.etcdserver("request timed out")
 }
 
+pub(in crate::rpc) fn upload_evicted() -> Status {
+    RefusalCause::UploadEvicted.etcdserver("request timed out")
+}
+
 /// A request that this member's memory limit does not allow.
 fn memory_limit(cause: RefusalCause, what: &str, advice: &str) -> Status {
     cause.status(format!("kvorum: this member's memory limit allows {what}; {advice}, or raise the limit"))

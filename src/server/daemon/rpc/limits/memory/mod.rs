@@ -31,7 +31,7 @@ pub(in crate::rpc) use self::calls::Charge;
 use self::calls::{Calls, Class};
 use self::elements::Elements;
 use self::uploads::UploadPermits;
-pub(in crate::rpc) use self::uploads::{SMALL_BYTES, TIMEOUT, Uploads};
+pub(in crate::rpc) use self::uploads::{SMALL_BYTES, TIMEOUT, Upload, Uploads};
 pub(in crate::rpc) use self::watchers::StreamWatchers;
 use super::shares::{Account, Budget, Held};
 use super::{Limits, MESSAGE_OVERHEAD_BYTES};

@@ -76,6 +76,8 @@ table! {
             "The budget for short calls, large requests or logins is full: `too many requests`";
         Backlog: PassesAsInEtcd(Code::Unknown), None, "Too many writes wait for the WAL or to be applied: `too many requests`";
         SlowUpload: PassesAsInEtcd(Code::Unavailable), None, "A request has not arrived within 30 s: `request timed out`";
+        UploadEvicted: PassesAsInEtcd(Code::Unavailable), None,
+            "A large request has stalled for 2 s while others wait, and the budget for waiting has no space for it: `request timed out`";
         NoRoomForResponse: Interrupts, None, "Memory is short, and a lock or an election needs a response over 64 KiB";
         ResponseEvicted: Interrupts, None, "A large response has stalled for 5 s while other requests wait for its memory";
         GatewayMemoryTimeout: Interrupts, None, "A JSON response has waited 30 s for memory that slow clients hold";
