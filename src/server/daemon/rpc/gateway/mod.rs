@@ -25,7 +25,7 @@ use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::{MethodRouter, any};
 use futures::{StreamExt, TryStreamExt, stream};
-use http::{HeaderValue, Method, StatusCode, header};
+use http::{HeaderValue, Method, StatusCode, Version, header};
 use kvorum_raft::VerdictCell;
 use kvorum_telemetry::http_guard::{plain, redirect_to_clean_path};
 use kvorum_tls::PeerIdentity;
@@ -105,6 +105,7 @@ async fn serve(State(gateway): State<Arc<Gateway>>, request: Request) -> Respons
         audit_refusal(status.code());
         return outage::refuse(request, &status).await;
     }
+    let is_http1 = request.version() != Version::HTTP_2;
     let result = match route {
         None => Err(Status::not_found("Not Found")),
         Some(route) if websocket::is_upgrade(request.headers()) => {
@@ -117,7 +118,11 @@ async fn serve(State(gateway): State<Arc<Gateway>>, request: Request) -> Respons
     };
     result.unwrap_or_else(|status| {
         audit_refusal(status.code());
-        unary_error(&status)
+        let mut response = unary_error(&status);
+        if is_http1 && call::is_late(&status) {
+            response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+        }
+        response
     })
 }
 
@@ -131,12 +136,13 @@ async fn post(
     let metadata = Metadata::parse(request.headers(), origin)?;
     let length = request.body().size_hint().exact().and_then(|length| usize::try_from(length).ok());
     let mut input = gateway.input(route, &metadata, request.into_body().into_data_stream().boxed(), length);
-    let first = input.next_frame().await;
-    if !route.method.is_client_streaming() {
-        input.discard_rest().await;
-    }
+    let first = if route.method.is_client_streaming() {
+        input.next_frame().await?
+    } else {
+        input.only_frame().await?
+    };
     let envelope = Envelope::of(&route.method);
-    let result = match gateway.call(route, metadata, input, first?).await {
+    let result = match gateway.call(route, metadata, input, first).await {
         Ok(reply) => respond(reply, envelope).await,
         Err(status) => Err(status),
     };

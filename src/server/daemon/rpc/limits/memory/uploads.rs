@@ -63,7 +63,7 @@ impl Uploads {
         Self::of_kind(Pooled::Uploads, Held::WaitingUploads, memory_bytes, window_bytes)
     }
 
-    pub(super) fn for_json(memory_bytes: u64, window_bytes: usize) -> Self {
+    pub(in crate::rpc) fn for_json(memory_bytes: u64, window_bytes: usize) -> Self {
         Self::of_kind(Pooled::JsonUploads, Held::WaitingJsonUploads, memory_bytes, window_bytes)
     }
 

@@ -75,7 +75,8 @@ table! {
         TooManyCalls: PassesAsInEtcd(Code::ResourceExhausted), None,
             "The budget for short calls, large requests or logins is full: `too many requests`";
         Backlog: PassesAsInEtcd(Code::Unknown), None, "Too many writes wait for the WAL or to be applied: `too many requests`";
-        SlowUpload: PassesAsInEtcd(Code::Unavailable), None, "A request has not arrived within 30 s: `request timed out`";
+        SlowUpload: PassesAsInEtcd(Code::Unavailable), None,
+            "A JSON request has not advanced by 16 KiB in 30 s, or a request has not arrived within 30 s under a memory limit: `request timed out`";
         UploadEvicted: PassesAsInEtcd(Code::Unavailable), None,
             "A large request has stalled for 2 s while others wait, and the budget for waiting has no space for it: `request timed out`";
         NoRoomForResponse: Interrupts, None, "Memory is short, and a lock or an election needs a response over 64 KiB";
