@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use kvorum_core::feature::FeatureLevel;
+use kvorum_core::verdict::Cause;
 use kvorum_proto::kvorumpb::{Tenant, TenantGetRequest, TenantSetRequest};
 use kvorum_testkit::call::{range, retry};
 use kvorum_testkit::cluster::Cluster;
@@ -241,6 +242,35 @@ fn a_leader_whose_volume_another_program_fills_steps_aside_and_returns() {
 
         fs::remove_file(volume.path.join("foreign")).unwrap();
         wait_for_stepped_aside(full, false).await;
+        cluster.members[0].ready().await;
+        cluster.assert_equal_stores().await;
+    });
+}
+
+#[test]
+fn a_member_that_restarts_on_a_full_volume_reports_it_and_returns() {
+    kvorum_test(LIMIT, async |ctx| {
+        let mut cluster = Cluster::prepare(ctx, plan(3, &[]));
+        let volume = Volume::start(ctx, &mut cluster).await;
+        volume.wait_for_ballast().await;
+        cluster.move_leader_to(1).await;
+        volume.fill(0);
+        wait_for_stepped_aside(&cluster.members[0], true).await;
+        load(&cluster.members[1], 300).await;
+        cluster.members[0].kill();
+        // This takes any space that the process has held.
+        let mut rest = File::create(volume.path.join("rest")).unwrap();
+        assert_eq!(io::copy(&mut io::repeat(1), &mut rest).unwrap_err().kind(), ErrorKind::StorageFull);
+        cluster.members[0].start();
+        until("the member to name its full volume", WAIT_TIMEOUT, async || {
+            let state = cluster.members[0].state().await?;
+            let causes = state.verdict.unwrap_or_default();
+            let has_causes = causes.has(Cause::Starting) && causes.has(Cause::VolumeFull);
+            holds(has_causes && state.reason.starts_with("its volume is full"), state)
+        })
+        .await;
+
+        fs::remove_file(volume.path.join("foreign")).unwrap();
         cluster.members[0].ready().await;
         cluster.assert_equal_stores().await;
     });

@@ -358,6 +358,14 @@ impl Bootstrapper {
         self.local.set_report(ServerState::Starting, "the member is starting", Vec::new());
     }
 
+    /// Reports that the start has failed with `error`, and waits for free space. `None` ends that report.
+    pub fn report_full_volume(&self, error: Option<&str>) {
+        match error {
+            Some(error) => self.local.set_volume_full(error),
+            None => self.local.clear_volume_full(),
+        }
+    }
+
     /// Reports that Raft has stopped.
     pub fn stopped(&self) {
         self.local.set_stopped();

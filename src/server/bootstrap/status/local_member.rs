@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use kvorum_client::{MemberState, Observation, ServerState, StandbyPhase, Waiting};
 use kvorum_core::membership::Member;
 use kvorum_core::reason::ReasonCode;
+use kvorum_core::verdict::{Cause, Verdict};
 use kvorum_storage::Layout;
 use parking_lot::RwLock;
 use tokio::sync::Notify;
@@ -155,6 +156,21 @@ impl LocalMember {
             waiting_for,
             ..MemberState::starting(reason)
         });
+    }
+
+    /// Reports that the member cannot start until its volume has free space. Its state stays `starting`.
+    pub(crate) fn set_volume_full(&self, error: &str) {
+        let reason = format!("its volume is full, and it waits for free space to start: {error}");
+        let verdict = Verdict::from(Cause::Starting).with(Cause::VolumeFull, true);
+        self.publish(MemberState { verdict: Some(verdict), ..MemberState::starting(&reason) });
+    }
+
+    /// Reverses [`Self::set_volume_full`], and leaves any other report as it is.
+    pub(crate) fn clear_volume_full(&self) {
+        let verdict = self.report.read().verdict;
+        if verdict.is_some_and(|verdict| verdict.has(Cause::VolumeFull)) {
+            self.set_report(ServerState::Starting, "the member is starting", Vec::new());
+        }
     }
 
     fn publish(&self, report: MemberState) {

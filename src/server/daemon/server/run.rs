@@ -78,6 +78,14 @@ impl Process for Daemon {
 
     fn enter(&self, phase: &Phase) {
         tracing::debug!(?phase, "entering a phase");
+        match phase {
+            Phase::WaitingForSpace { reason, .. } => {
+                self.bootstrapper.report_full_volume(Some(reason.as_str()))
+            }
+            // The report stays during each further attempt, so that it does not flap.
+            Phase::Opening { .. } => {}
+            _ => self.bootstrapper.report_full_volume(None),
+        }
     }
 
     async fn stop_requested(&self) {

@@ -140,6 +140,7 @@ impl State {
     pub fn of(verdict: Verdict) -> Self {
         match verdict.causes().next() {
             Some(Cause::VolumeFull) => State::SteppedAside,
+            Some(Cause::Starting) if verdict.has(Cause::VolumeFull) => State::SteppedAside,
             Some(Cause::Repairing) => State::Repairing,
             Some(Cause::NoLeader) => State::NoLeader,
             Some(Cause::CatchingUp | Cause::FetchingFiles | Cause::ReplicationStalled) => State::CatchingUp,

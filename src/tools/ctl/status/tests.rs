@@ -357,6 +357,19 @@ fn a_member_that_has_stepped_aside_needs_free_space() {
 }
 
 #[test]
+fn a_member_that_cannot_start_on_its_full_volume_needs_free_space() {
+    let summary = summarize(|survey| {
+        let state = survey.probes[2].state.as_mut().unwrap();
+        state.state = ServerState::Starting;
+        state.reason = "its volume is full".to_owned();
+        state.verdict = Some(Verdict::from(Cause::Starting).with(Cause::VolumeFull, true));
+    });
+    assert_eq!(summary.members[2].state, State::SteppedAside);
+    assert_eq!(summary.members[2].message.as_deref(), Some("its volume is full"));
+    assert!(summary.action.unwrap().starts_with("Free space on the volume of m3"));
+}
+
+#[test]
 fn a_refused_old_member_is_no_network_problem() {
     let refusal = format!("{}: m3 runs Kvorum 0.4", kvorum_core::feature::PeerTooOld::ADVICE);
     let summary = summarize(|survey| {
