@@ -191,7 +191,9 @@ impl Session {
         let (head, body) =
             connection.send_request(request.body(body.to_string().into())?).await?.into_parts();
         let body = body.collect().await?.to_bytes();
-        self.connection = Some(connection);
+        if head.headers.get(header::CONNECTION).is_none_or(|value| value != "close") {
+            self.connection = Some(connection);
+        }
         Ok((head.status.as_u16(), body))
     }
 }
