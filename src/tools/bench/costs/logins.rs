@@ -13,7 +13,7 @@ pub(super) async fn simple(turn: &mut Turn) -> Result<Cost> {
 
 pub(super) async fn jwt(turn: &mut Turn) -> Result<Cost> {
     let identity = write_certificates(turn.directory.path())?.identity.context("no key was created")?;
-    log_in(turn, &format!("jwt,priv-key={},sign-method=ES256", identity.key.display())).await
+    log_in(turn, &format!("jwt,priv-key={},sign-method=ES384", identity.key.display())).await
 }
 
 async fn log_in(turn: &mut Turn, tokens: &str) -> Result<Cost> {
