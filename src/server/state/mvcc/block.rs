@@ -47,7 +47,7 @@ impl ValueRef {
     }
 
     pub(super) fn of(head: &Record<'_>) -> Self {
-        Self::parse(fields(head).value).expect("the head was validated")
+        Self::parse(head.value()).expect("the head was validated")
     }
 
     pub(super) fn range(self) -> Range<usize> {

@@ -123,21 +123,28 @@ impl<'a> Record<'a> {
         take_bytes(&mut { self.body }, KEY)
     }
 
-    /// Returns the encoded fields before and after the value.
-    fn around_value(&self) -> Option<(&'a [u8], &'a [u8])> {
+    /// Returns the value of a validated record. It is cheaper than [`Self::fields`], because it decodes no numbers.
+    pub(super) fn value(&self) -> &'a [u8] {
+        self.split_at_value().expect("the record was validated")[1]
+    }
+
+    /// Returns the encoded fields before the value, the value, and the encoded fields after it.
+    fn split_at_value(&self) -> Option<[&'a [u8]; 3]> {
         let mut rest = self.body;
         take_bytes(&mut rest, KEY)?;
         for tag in [CREATE, MOD, VERSION] {
-            take_int(&mut rest, tag)?;
+            if let Some(number) = rest.strip_prefix(&[tag]) {
+                rest = &number[number.iter().position(|byte| *byte < 0x80)? + 1..];
+            }
         }
         let before = &self.body[..self.body.len() - rest.len()];
-        take_bytes(&mut rest, VALUE)?;
-        Some((before, rest))
+        let value = take_bytes(&mut rest, VALUE)?;
+        Some([before, value, rest])
     }
 
     /// Encodes this record with another value. Converts a full record to a head, and back.
     pub(super) fn encode_with_value(&self, value: &[u8], out: &mut Vec<u8>) {
-        let (before, after) = self.around_value().expect("the record was validated");
+        let [before, _, after] = self.split_at_value().expect("the record was validated");
         encode_varint(self.stamp.main.0 as u64, out);
         encode_varint(u64::from(self.stamp.sub) << 1 | u64::from(self.tombstone), out);
         encode_varint((before.len() + bytes_len(value.len()) + after.len()) as u64, out);
@@ -148,7 +155,7 @@ impl<'a> Record<'a> {
 
     /// Encodes the body up to a value of `len` bytes. Returns the rest of the body, which follows the value.
     pub(super) fn encode_until_value(&self, len: usize, out: &mut Vec<u8>) -> &'a [u8] {
-        let (before, after) = self.around_value().expect("the record was validated");
+        let [before, _, after] = self.split_at_value().expect("the record was validated");
         out.extend_from_slice(before);
         put_length(out, VALUE, len);
         after
@@ -205,6 +212,7 @@ fn cut(whole: &Bytes, part: &[u8]) -> Bytes {
     if part.is_empty() { Bytes::new() } else { whole.slice_ref(part) }
 }
 
+#[inline]
 fn take_bytes<'a>(rest: &mut &'a [u8], tag: u8) -> Option<&'a [u8]> {
     if rest.first() != Some(&tag) {
         return Some(&[]);
@@ -216,6 +224,7 @@ fn take_bytes<'a>(rest: &mut &'a [u8], tag: u8) -> Option<&'a [u8]> {
     Some(bytes)
 }
 
+#[inline]
 fn take_int(rest: &mut &[u8], tag: u8) -> Option<i64> {
     if rest.first() != Some(&tag) {
         return Some(0);
