@@ -230,7 +230,13 @@ impl Summary {
     }
 
     fn decide_phase(&self, probes: &[&Probe]) -> Phase {
-        let serves = probes.iter().any(|probe| probe.read == Some(Ok(())));
+        // A member that is aside says nothing about the others, but it knows whether they have a leader.
+        let is_led_elsewhere = not_aside(probes).next().is_none()
+            && self
+                .members
+                .iter()
+                .any(|member| (member.role, member.state) == (Role::Leader, State::SeenByPeers));
+        let serves = is_led_elsewhere || probes.iter().any(|probe| probe.read == Some(Ok(())));
         if probes.is_empty() {
             Phase::Unreachable
         } else if !serves || self.has_alarm("CORRUPT") {

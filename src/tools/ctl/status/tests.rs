@@ -252,6 +252,20 @@ fn a_voter_that_is_aside_for_memory_needs_only_a_restart() {
 }
 
 #[test]
+fn a_voter_that_is_aside_reports_no_outage_while_it_sees_the_leader() {
+    for (up, phase) in [(true, Phase::Degraded), (false, Phase::Unavailable)] {
+        let summary = summarize(|survey| {
+            survey.probes.drain(..2);
+            survey.probes[0].read = None;
+            let state = survey.probes[0].state.as_mut().unwrap();
+            state.verdict = Some(Verdict::default().with(Cause::MemoryFull, true));
+            state.links = ["1", "2"].map(|id| Link { member: id.into(), up, ..Link::default() }).into();
+        });
+        assert_eq!(summary.phase, phase);
+    }
+}
+
+#[test]
 fn a_learner_that_is_in_sync_is_offered_for_promotion() {
     let summary = summarize(|survey| survey.list.as_mut().unwrap()[2].is_learner = true);
     assert_eq!(summary.phase, Phase::Running);
