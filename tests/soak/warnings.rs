@@ -47,7 +47,9 @@ const EXPECTED: &[(Disturbance, &[&str])] = &[
     // Members that die during a reconcile leave some of its questions unanswered, so Ready is Unknown.
     (Disturbance::Fault, &["! StaleView "]),
     // A restarted operator first says why the cluster is not ready.
-    (Disturbance::Fault, &["! AuthPending "]),
+    (Disturbance::Fault, &["! AuthPending ", "! ScalingIn "]),
+    // A pause makes links look broken.
+    (Disturbance::Fault, &["can reach more members than this leader"]),
     // A volume that is lost while another member restarts costs the quorum until that member is back.
     (Disturbance::Fault, &["voters remain; the state of"]),
     // A member whose disk hangs says so, and hands over.
