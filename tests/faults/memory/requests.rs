@@ -98,6 +98,7 @@ fn outcome<T>(result: Result<T, Status>) -> Outcome {
     match status.code() {
         Code::ResourceExhausted => Outcome::Refused,
         _ if text.starts_with("kvorum: ") || text.contains(": too many ") => Outcome::Refused,
+        Code::Unavailable if text.contains("use another member") => Outcome::Refused,
         Code::Unavailable if text.starts_with("etcdserver: ") => Outcome::TimedOut,
         _ if status.source().is_some() || text.starts_with("cannot read the request") => Outcome::Shed,
         _ => panic!("unclear refusal: {status:?}"),
