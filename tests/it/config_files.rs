@@ -107,13 +107,16 @@ fn leftover_variables_are_accepted_as_in_etcd() {
 #[test]
 fn files_past_a_limit_are_refused() {
     kvorum_test(Duration::from_secs(60), async |ctx| {
-        for (form, limit) in [
-            (format!("a: &a [{}]\nb: [{}]", "x,".repeat(10_000), "*a,".repeat(10_000)), "100000 keys"),
-            (format!("a: {}{}", "[".repeat(50_000), "]".repeat(50_000)), "128 levels"),
-            ("#".repeat(4 << 20), "3 MiB"),
+        for (form, problem) in [
+            (
+                format!("a: &a [{}]\nb: [{}]", "x,".repeat(10_000), "*a,".repeat(10_000)),
+                "exceeds the limit of 100000 keys",
+            ),
+            (format!("a: {}{}", "[".repeat(50_000), "]".repeat(50_000)), "exceeds the limit of 128 levels"),
+            ("#".repeat(4 << 20), "the file has more than 3072 KiB"),
         ] {
             let output = load_file(ctx, &ctx.server, format!("election-timeout: 1\n{form}").as_bytes()).await;
-            assert!(output.contains(&format!("exceeds the limit of {limit}")), "{output}");
+            assert!(output.contains(problem), "{output}");
         }
     });
 }
