@@ -446,7 +446,7 @@ fn wrong_files() {
         (
             "listen-client-urls: ftp://x",
             "unexpected error setting up listen-client-urls: \
-             URL scheme must be http, https, unix, or unixs: ftp://x",
+             URL scheme must be http, https, unix, or unixs: ftp://x; use comma-separated URLs such as https://HOST:PORT",
         ),
         ("client-transport-security: true", "invalid client-transport-security: expected a map"),
         ("- name", "configuration file: expected a map of flag names to values"),
