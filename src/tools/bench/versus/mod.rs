@@ -1,7 +1,8 @@
 //! `versus-etcd`: compares three-member Kvorum and etcd clusters on this machine.
 //!
-//! Rows with the same setup share a pair of clusters, and only one cluster is under load at a time. Repeated rows
-//! alternate between the two, so that noise on the machine affects both. A failed row does not end the run.
+//! Rows with the same setup share a pair of clusters, and only one cluster is under load at a time. Timed rows
+//! alternate between the two, so that noise on the machine affects both. The rows before them run on each cluster
+//! before the next one starts. A failed row does not end the run.
 
 mod chart;
 mod disruption;
@@ -150,27 +151,40 @@ async fn compete(contenders: &mut [Contender<'_>], plan: &Plan) {
     let start = Instant::now();
     for rows in plan.rows.chunk_by(|a, b| a.setup == b.setup) {
         say(&format!("{} s: starting clusters for {}", start.elapsed().as_secs(), rows[0].setup.title()));
+        // An idle etcd deletes the WAL files of its load up to 30 s later, which can stall the disk for a second.
+        // A row that runs only once would charge that to the other server.
+        let (alone, in_turns) = rows.split_at(rows.iter().take_while(|row| !row.is_timed()).count());
         let mut running = Vec::new();
         for contender in contenders.iter_mut() {
             match contender.start(rows, plan).await {
-                Ok(cluster) => running.push((cluster, contender)),
+                Ok(cluster) => {
+                    let mut started = [(cluster, contender)];
+                    take_turns(&mut started, alone, plan).await;
+                    if !in_turns.is_empty() {
+                        running.extend(started);
+                    }
+                }
                 Err(error) => rows.iter().for_each(|row| contender.record(row, Err(format!("{error:#}")))),
             }
         }
-        // Adjacent timed rows are interleaved, which spreads each row's rounds over a longer time.
-        for rows in rows.chunk_by(|a, b| a.is_timed() && b.is_timed()) {
-            for _ in 0..rows[0].rounds(plan.rounds) {
-                for row in rows {
-                    for (cluster, contender) in &mut running {
-                        contender.take_turn(cluster, row, plan).await;
-                    }
-                }
-                // Neither server always goes first.
-                running.reverse();
-            }
-        }
+        take_turns(&mut running, in_turns, plan).await;
     }
     say(&format!("{} s: finished", start.elapsed().as_secs()));
+}
+
+async fn take_turns(running: &mut [(Cluster, &mut Contender<'_>)], rows: &[&Row], plan: &Plan) {
+    // Adjacent timed rows are interleaved, which spreads each row's rounds over a longer time.
+    for rows in rows.chunk_by(|a, b| a.is_timed() && b.is_timed()) {
+        for _ in 0..rows[0].rounds(plan.rounds) {
+            for row in rows {
+                for (cluster, contender) in running.iter_mut() {
+                    contender.take_turn(cluster, row, plan).await;
+                }
+            }
+            // Neither server always goes first.
+            running.reverse();
+        }
+    }
 }
 
 impl<'a> Contender<'a> {
