@@ -338,6 +338,9 @@ impl<'a> Soak<'a> {
             holds(window.start_revision <= first, format_args!("{window:?} omits {first}"))
         });
         self.record(Check::Window, is_whole);
+        // A restore needs a backup with the newest users. The mark puts it after `end`, so all three restores use the archive.
+        self.mark().await;
+        self.record(Check::Commands, self.backups.save().await);
         for revision in [first, self.draw_revision().min(end), end] {
             self.record(Check::Restores, self.backups.check_restore(revision, &self.watchers[0]).await);
         }
