@@ -92,6 +92,8 @@ fn cluster_chart(release: &Release<'_>, revisions: &[Value; 4]) -> Result<Vec<Va
     let read = || {
         let mut stored = api.get("kvorumclusters", &name)?["spec"].take();
         stored["annotations"] = json!({});
+        // This label has a hash of the release's name, which differs between the two versions of Helm.
+        stored["storage"]["labels"]["charts.kvorum.dev/release"].take();
         stored["backupSchedule"] = api.get("kvorumbackupschedules", &name)?["spec"].take();
         stored["backupSchedule"]["clusterName"].take();
         anyhow::Ok(stored)
