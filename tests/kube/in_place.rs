@@ -151,6 +151,9 @@ pub(crate) fn checks_and_access(bench: &'static Bench) -> Result<()> {
     db.patch("{auth: null, disable: [auth]}")?;
     bench.wait("auth is off", STEP * 2, || Ok(db.get()?["status"]["auth"].is_null()))?;
     db.wait_ready(1)?;
+    // The archiver records a change of access before the next revision. The checks must find it in the store.
+    plugin.prints("ctl orders -- put key open", "OK")?;
+    fixture.wait_archived(fixture.ensure_value("key", "open")?)?;
     // Without spec.auth, nothing applies the later changes of users again.
     let pods = db.uids("pods")?;
     let accepting = format!("{restore} --accept=LostAccessChanges");
