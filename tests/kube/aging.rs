@@ -46,7 +46,7 @@ pub(crate) fn overwrites(bench: &'static Bench) -> Result<()> {
     db.patch("{snapshotCount: 9000}")?;
     wait_for_quarter(2)?;
     db.wait_ready(3)?;
-    bench.kubectl(&["delete", "pvc/production-1", "pod/production-1", "--wait=false"])?;
+    production::lose_volume(bench)?;
     wait_for_quarter(3)?;
     db.wait_ready(3)?;
     db.patch("{snapshotCount: 8000}")?;

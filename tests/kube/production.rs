@@ -55,6 +55,12 @@ pub(crate) fn sample(bench: &'static Bench) -> Result<()> {
     delete(db)
 }
 
+/// Deletes the PVC and the Pod of `production-1`, despite the sample's deletion protection.
+pub(crate) fn lose_volume(bench: &Bench) -> Result<()> {
+    bench.kubectl(&["label", "--overwrite", "pvc/production-1", "kvorum.dev/deletion-protection=false"])?;
+    bench.kubectl(&["delete", "pvc/production-1", "pod/production-1", "--wait=false"]).map(drop)
+}
+
 /// Takes the sample through a rolling update, which `edit` starts, a replacement, a backup and a restore.
 pub(crate) fn live(db: &Cluster, edit: impl FnOnce() -> Result<()>) -> Result<()> {
     let (plugin, before) = (crate::plugin::Plugin::install(db.bench)?, db.uids("pods")?);
@@ -64,13 +70,7 @@ pub(crate) fn live(db: &Cluster, edit: impl FnOnce() -> Result<()>) -> Result<()
         Ok(db.uids("pods")?.iter().all(|(name, uid)| before.get(name) != Some(uid)))
     })?;
     db.wait_ready(3)?;
-    db.bench.kubectl(&[
-        "label",
-        "--overwrite",
-        "pvc/production-1",
-        "kvorum.dev/deletion-protection=false",
-    ])?;
-    db.bench.kubectl(&["delete", "pvc/production-1", "pod/production-1"])?;
+    lose_volume(db.bench)?;
     db.bench
         .wait("the member is replaced", STEP * 3, || Ok(db.uids("pods")?.contains_key("production-3")))?;
     db.wait_ready(3)?;
