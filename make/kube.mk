@@ -39,7 +39,7 @@ test-kube: ## run the Kubernetes scenarios, or some with SCENARIOS="name ..." (n
 	$(prepare-kube)
 	$(if $(filter upgrade sequences,$(SCENARIOS)),tests/tools/install.sh kvorum-$(LAST_RELEASE))
 	$(foreach tool,$(filter flux policies,$(SCENARIOS)),tests/tools/install.sh $(tool);)
-	$(if $(filter sequences,$(SCENARIOS)),KVORUM_KUBE_VOLUMES=16 )KVORUM_IMAGES=$(TEST_IMAGES) cargo test $(BUILD) --test kube -- $(SCENARIOS)
+	KVORUM_IMAGES=$(TEST_IMAGES) cargo test $(BUILD) --test kube -- $(SCENARIOS)
 
 # Only test-kube-external may select another cluster, whatever the environment says.
 unexport KVORUM_KUBE_EXTERNAL

@@ -16,8 +16,8 @@ here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 state=${KVORUM_KUBE_DIR:-/var/lib/kvorum-kube}
 cache=${KVORUM_TOOLS:-$HOME/.cache/kvorum-tools}
 tools=$cache/bin
-# More than the tests use at once, for a volume is offered again only when emptied.
-volumes_per_node=${KVORUM_KUBE_VOLUMES:-8}
+# A run of all scenarios needs many, because the shared cluster retains the PVC of each member that it removes.
+volumes_per_node=${KVORUM_KUBE_VOLUMES:-24}
 
 bridge=kvorum0
 network=${KVORUM_KUBE_NETWORK:-}
