@@ -39,6 +39,10 @@ struct Row {
 }
 
 impl Row {
+    fn has_writes(&self) -> bool {
+        self.first <= self.last
+    }
+
     /// An import that starts again replaces a leadership's revisions, so the ID alone is not enough.
     fn is_same(&self, other: &Row) -> bool {
         (self.first, &self.id) == (other.first, &other.id)
@@ -99,15 +103,19 @@ impl Leaderships {
     }
 
     /// Returns the table to store with an object that ends at `revision`.
+    ///
+    /// It omits a past leadership without writes, because the preceding write links this object to the objects of that
+    /// leadership. The leaderships before the first write have no such link, so they stay.
     pub(crate) fn up_to(&self, revision: i64) -> Self {
-        let mut begun = self.rows.iter().rev().filter(|row| row.first <= revision + 1);
-        let kept = begun.next().into_iter().chain(begun.filter(|row| row.first <= row.last));
-        let mut rows: Vec<_> = kept
-            .take(STORED_ROWS_MAX)
-            .map(|row| Row { last: row.last.min(revision), ..row.clone() })
-            .collect();
-        rows.reverse();
-        Self { rows }
+        let begun: Vec<&Row> = self.rows.iter().filter(|row| row.first <= revision + 1).collect();
+        let before_first_write = begun.iter().take_while(|row| !row.has_writes()).count();
+        let mut rows = Vec::new();
+        for (index, &row) in begun.iter().enumerate() {
+            if row.has_writes() || index < before_first_write || index + 1 == begun.len() {
+                rows.push(Row { last: row.last.min(revision), ..row.clone() });
+            }
+        }
+        Self { rows: rows.split_off(rows.len().saturating_sub(STORED_ROWS_MAX)) }
     }
 
     pub(crate) fn last_revision(&self) -> i64 {
@@ -188,6 +196,26 @@ pub(crate) mod tests {
         let (own, stored) = (after_jump("own"), after_jump("discarded"));
         let answers = [4, 1004, 1005].map(|revision| ancestry(Some(&own), Some(&stored), revision));
         assert_eq!(answers, [Ancestry::Yes, Ancestry::Yes, Ancestry::No]);
+    }
+
+    #[test]
+    fn an_object_from_before_the_first_write_is_in_the_past_of_a_later_one() {
+        // A recovery has skipped the revisions up to 1001, or a snapshot had them.
+        let row = |id: &str, last| Row { id: id.to_owned(), first: 1002, last };
+        let idle = Leaderships { rows: vec![row("a", 1001)] }.up_to(1001);
+        let later = Leaderships { rows: vec![row("a", 1001), row("b", 1001), row("c", 1003)] }.up_to(1003);
+        assert_eq!(ancestry(Some(&later), Some(&idle), 1001), Ancestry::Yes);
+        let unrelated = Leaderships { rows: vec![row("d", 1001), row("e", 1003)] }.up_to(1003);
+        assert_eq!(ancestry(Some(&unrelated), Some(&idle), 1001), Ancestry::Unknown);
+    }
+
+    #[test]
+    fn idle_leaderships_never_displace_a_write_from_a_stored_table() {
+        let idle = |ids: std::ops::Range<usize>| ids.map(|id| (id, 0));
+        let leaderships = Vec::from_iter(idle(0..50).chain([(50, 3)]).chain(idle(51..100)));
+        let ids = Vec::from_iter(table(&leaderships).up_to(4).rows.into_iter().map(|row| row.id));
+        assert_eq!(ids.len(), STORED_ROWS_MAX);
+        assert_eq!(ids[STORED_ROWS_MAX - 3..], ["49", "50", "99"]);
     }
 
     proptest! {
