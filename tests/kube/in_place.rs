@@ -103,7 +103,7 @@ pub(crate) fn mistaken_delete(bench: &'static Bench) -> Result<()> {
 /// A restore is refused while a ResourceQuota has no room for its volumes. After a disaster that also takes every status,
 /// the advice names the archive, and a user that was removed from the spec does not return.
 pub(crate) fn checks_and_access(bench: &'static Bench) -> Result<()> {
-    let (fixture, store) = Fixture::create(bench, 1)?;
+    let (fixture, mut store) = Fixture::create(bench, 1)?;
     let Fixture { db, plugin, .. } = &fixture;
     db.patch("{auth: {users: [{name: leaver, roles: [root]}]}}")?;
     db.wait_ready(1)?;
@@ -160,11 +160,35 @@ pub(crate) fn checks_and_access(bench: &'static Bench) -> Result<()> {
     plugin.fails(restore, "--yes --timeout=4m --accept=LostAccessChanges")?;
     db.wait_ready(1)?;
     ensure!(db.uids("pods")? == pods, "a refused restore stopped a member");
+    refuse_during_load(&fixture, &mut store)?;
+    fixture.ensure_value("key", "open")?;
     plugin.prints(&accepting, "orders is ready")?;
     db.wait_warning("AuthRestored")?;
     plugin.prints("status orders", "on, as in the restored backup")?;
     backup.delete()?;
     fixture.delete(store)
+}
+
+/// Lets the verification pass and the load refuse, as a change of users between the two does. The old member returns.
+fn refuse_during_load(fixture: &Fixture, store: &mut ObjectStore) -> Result<()> {
+    let db = &fixture.db;
+    let claims = db.uids("persistentvolumeclaims")?;
+    db.patch("{recovery: {restore: {accept: [LostAccessChanges], confirm: null}}}")?;
+    fixture.confirm()?;
+    fixture.wait_restore("the old member stops", |status| status["current"]["verifiedRevision"].is_i64())?;
+    store.stop();
+    db.wait_status(&["LoadingData"])?;
+    db.patch("{recovery: {restore: {accept: null}}}")?;
+    db.bench.wait("the load has restarted", STEP, || {
+        Ok(!db.bench.api.get("pods", "orders-restore")?["spec"].to_string().contains("LostAccessChanges"))
+    })?;
+    block_on(store.resume())?;
+    let status = fixture.wait_restore("the restore ends", |status| status["current"].is_null())?;
+    let last = &status["last"];
+    ensure!(last["result"] == "Refused" && text(&last["message"]).contains("LostAccessChanges"), "{last}");
+    db.wait_ready(1)?;
+    ensure!(db.uids("persistentvolumeclaims")? == claims, "the refusal changed the PVCs");
+    Ok(())
 }
 
 struct Fixture {

@@ -124,6 +124,10 @@ fn progress(cluster: &KvorumCluster, confirmation: &str) -> Result<Progress> {
     if Some(status.observed_generation) != cluster.metadata.generation {
         return Ok(Progress::Running(String::new()));
     }
+    // The operator returns to the old members by itself, and then reports why.
+    if restore.current.as_ref().is_some_and(|current| current.failure.is_some()) {
+        return Ok(Progress::Running("returning to the old members".to_owned()));
+    }
     if let Some(cause) = user_error(cluster) {
         bail!("{cause}\nThe restore continues once you fix this.");
     }
@@ -170,6 +174,21 @@ mod tests {
         let text = add_answer(refusal, &line).to_string();
         assert!(text.ends_with("\n  kubectl kvorum restore db --in-place --accept=LostLimits"), "{text}");
         assert_eq!(add_answer(anyhow!("damaged"), &line).to_string(), "damaged");
+    }
+
+    #[test]
+    fn a_failed_load_is_not_reported_while_the_old_members_return() {
+        let mut cluster = crate::fixture::cluster();
+        let status = cluster.status.as_mut().unwrap();
+        let current = "current: {confirmation: a, phase: Restoring, startTime: '2026-03-01T09:29:58Z'}";
+        status.in_place_restore = serde_yaml::from_str(current).unwrap();
+        status.restore = Some(kvorum_api::ImportStatus { phase: ImportPhase::Failed, ..Default::default() });
+        cluster.metadata.generation = Some(status.observed_generation);
+        assert!(progress(&cluster, "a").unwrap_err().to_string().contains("keeps trying"));
+
+        let restore = cluster.status.as_mut().unwrap().in_place_restore.as_mut().unwrap();
+        restore.current.as_mut().unwrap().failure = Some("users changed".to_owned());
+        assert!(matches!(progress(&cluster, "a"), Ok(Progress::Running(_))));
     }
 
     #[test]

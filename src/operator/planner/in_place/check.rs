@@ -1,16 +1,19 @@
-//! Finds what would make a restore in place fail, before any member stops.
+//! Finds the reasons to refuse a restore in place. All but `late_question` are known before any member stops.
 
-use kvorum_api::Phase;
+use kvorum_api::{ConditionReason, Phase};
 use kvorum_core::feature::FeatureLevel;
 
 use crate::arguments::names;
 use crate::feature::{cluster_level, requested_level};
-use crate::import::{Admission, JobKind, Verification, accept};
+use crate::import::{self, Admission, JobKind, Verification, accept};
 use crate::observed::Observed;
 use crate::observed::membership::Membership;
 use crate::validate::bytes;
 
 const LOWERING_FEATURE_LEVEL: FeatureLevel = FeatureLevel(4);
+
+/// A refusal uses up the confirmation.
+const CONFIRM_AGAIN: &str = ". Then confirm again";
 
 /// Returns why the old members must not be stopped.
 pub(super) fn blocker(observed: &Observed) -> Option<String> {
@@ -70,10 +73,17 @@ pub(super) fn lacks_key(verified: &Verification) -> Option<String> {
 /// Returns a message if the restore would refuse until `accept` names a risk.
 pub(super) fn open_question(observed: &Observed, verified: &Verification) -> Option<String> {
     let question = verified.question.as_ref()?;
-    Some(
-        accept::reword(observed, question)
-            .map_or_else(|| question.clone(), |text| text + ". Then confirm again"),
-    )
+    Some(accept::reword(observed, question).map_or_else(|| question.clone(), |text| text + CONFIRM_AGAIN))
+}
+
+/// Returns a message if the load has refused such a risk. The archiver runs until the old members stop, so a change of
+/// users can reach the store after the verification.
+pub(super) fn late_question(observed: &Observed) -> Option<String> {
+    if observed.spec.paused || observed.is_restore_withdrawn() {
+        return None;
+    }
+    let load = import::decide(observed)?;
+    (load.reason == ConditionReason::RiskNotAccepted).then(|| load.message + CONFIRM_AGAIN)
 }
 
 /// Returns a message unless the verified data is known to fit the new members' space quota.

@@ -10,7 +10,8 @@
 //! The new members bootstrap as if the spec had `bootstrap.restore`; `view` arranges that. The old PVCs are not
 //! changed until the restore has succeeded, and are quarantined then.
 //!
-//! If the old members had a quorum and the new ones do not bootstrap in time, the operator reverts by itself.
+//! The operator withdraws the request by itself, and records why in `failure`, in two cases: the old members had a quorum
+//! and the new ones do not bootstrap in time, or the load finds a risk that arose after the verification.
 //!
 //! A phase is published before the operator acts on it. The confirmation is a token from `job::confirm`.
 
@@ -167,6 +168,9 @@ fn advance(observed: &Observed, current: &CurrentRestore, actions: &mut Vec<Acti
         },
         InPlacePhase::Restoring if request.is_none() && has_never_served(observed) => {
             Next::Continue(CurrentRestore { phase: InPlacePhase::Reverting, ..current })
+        }
+        InPlacePhase::Restoring if let Some(cause) = check::late_question(observed) => {
+            Next::Continue(CurrentRestore { failure: Some(bounded(cause)), ..current })
         }
         InPlacePhase::Restoring if observed.list().is_some() => {
             Next::Continue(CurrentRestore { revert_time: None, ..current })

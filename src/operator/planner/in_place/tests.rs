@@ -109,6 +109,11 @@ impl Cluster {
         self.jobs().get_mut(&kind).unwrap().state = state;
     }
 
+    fn fail_load(&mut self, message: &str) {
+        let failure = Failure { reason: HelperReason::PodFailed, message: message.into() };
+        self.finish(JobKind::Restore, JobState::Failed(failure));
+    }
+
     fn request(&mut self) -> &mut InPlaceRestore {
         self.0.spec.recovery.restore.as_mut().unwrap()
     }
@@ -136,6 +141,24 @@ impl Cluster {
             assert_eq!((self.reconcile(), self.status().current), (Step::Nothing, None));
         }
         assert!(self.jobs().is_empty());
+    }
+
+    /// Performs the steps that delete the new members, up to the start of the first old one.
+    #[track_caller]
+    fn assert_returns_to_old_volumes(&mut self) {
+        let started = (0..20).find_map(|_| match self.reconcile() {
+            Step::Stop { member } => {
+                self.0.member_mut(&member).status = Default::default();
+                self.0.import.standby = None;
+                self.0.member_mut(&member).pod.take().and(None)
+            }
+            Step::ReleaseVolume { member, .. } => self.0.member_mut(&member).volume.take().and(None),
+            Step::Start(start) => Some(start.member.ordinal()),
+            step => Some(u32::MAX).filter(|_| step != Step::Nothing),
+        });
+        assert_eq!(started, Some(0));
+        assert!(self.0.volumes().eq(look(&[]).volumes()));
+        assert_eq!(self.0.last_status.cluster_id.as_deref(), Some("c1"));
     }
 }
 
@@ -277,19 +300,41 @@ fn the_new_volumes_keep_the_restore_point_of_the_old_ones() {
 fn a_cancellation_returns_to_the_old_volumes() {
     let mut cluster = Cluster::restoring();
     cluster.0.spec.recovery.restore = None;
-    let started = (0..20).find_map(|_| match cluster.reconcile() {
-        Step::Stop { member } => {
-            cluster.0.member_mut(&member).status = Default::default();
-            cluster.0.import.standby = None;
-            cluster.0.member_mut(&member).pod.take().and(None)
+    cluster.assert_returns_to_old_volumes();
+    assert_eq!(cluster.result(), InPlaceResult::Canceled);
+}
+
+#[test]
+fn the_old_members_return_if_only_the_load_finds_a_risk() {
+    let mut cluster = Cluster::restoring();
+    cluster.fail_load("users changed, or add --accept=LostAccessChanges");
+    cluster.assert_returns_to_old_volumes();
+    let last = cluster.status().last.unwrap();
+    assert_eq!(last.result, InPlaceResult::Refused);
+    assert_eq!(import::accept::asked_risks(&last.message).to_string(), "LostAccessChanges");
+    assert!(last.message.ends_with("Then confirm again"), "{}", last.message);
+
+    cluster.request().accept = vec!["LostAccessChanges".into()];
+    cluster.reconcile();
+    cluster.confirm();
+    cluster.reconcile();
+    assert_eq!(cluster.status().current.unwrap().phase, InPlacePhase::Verifying);
+}
+
+#[test]
+fn the_load_is_retried_after_another_failure_or_an_accepted_risk() {
+    for (message, accept) in [
+        ("the store is unavailable", Vec::new()),
+        ("users changed, or add --accept=LostAccessChanges", vec!["LostAccessChanges".into()]),
+    ] {
+        let mut cluster = Cluster::restoring();
+        cluster.fail_load(message);
+        cluster.request().accept = accept;
+        for _ in 0..10 {
+            assert_eq!(cluster.reconcile(), Step::Nothing);
         }
-        Step::ReleaseVolume { member, .. } => cluster.0.member_mut(&member).volume.take().and(None),
-        Step::Start(start) => Some(start.member.ordinal()),
-        step => Some(u32::MAX).filter(|_| step != Step::Nothing),
-    });
-    assert_eq!((started, cluster.result()), (Some(0), InPlaceResult::Canceled));
-    assert!(cluster.0.volumes().eq(look(&[]).volumes()));
-    assert_eq!(cluster.0.last_status.cluster_id.as_deref(), Some("c1"));
+        assert_eq!(cluster.jobs()[&JobKind::Restore].state, JobState::Running, "{message}");
+    }
 }
 
 #[test]

@@ -301,7 +301,10 @@ impl Observed {
     /// Returns the request of the restore in progress, unless it was withdrawn. Another confirmation in the spec is an
     /// old one, because none is offered meanwhile, so the recorded request stays in force.
     pub(crate) fn restore_request(&self) -> Option<&InPlaceRestore> {
-        let current = self.current_restore().filter(|current| current.phase != InPlacePhase::Reverting)?;
+        let current = self.current_restore()?;
+        if current.phase == InPlacePhase::Reverting || current.failure.is_some() {
+            return None;
+        }
         let request = self.spec.recovery.restore.as_ref()?;
         if *request.confirm.as_ref()? == current.confirmation {
             Some(request)
@@ -330,7 +333,7 @@ impl Observed {
         })
     }
 
-    /// Returns whether the user has withdrawn the confirmation of the restore in progress.
+    /// Returns whether the user or the operator has withdrawn the restore in progress.
     pub(crate) fn is_restore_withdrawn(&self) -> bool {
         self.current_restore().is_some() && self.restore_request().is_none()
     }

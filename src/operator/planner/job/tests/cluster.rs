@@ -49,6 +49,8 @@ enum Event {
     Rerun(JobKind),
     /// A wrong image exits with code 0 and does nothing.
     ExitWithoutResult(JobKind),
+    /// A change of users has reached the store since the verification, so the load refuses.
+    FindRisk,
     LoseStatus,
     /// Every timeout passes.
     Wait,
@@ -397,6 +399,10 @@ impl Model for World {
         for (&kind, job) in self.platform.import.jobs.iter().flatten() {
             ordinary.push(Event::Advance(kind));
             let has_acted = self.commands[&kind].1;
+            if (self.scenario, kind, &job.state) == (Scenario::InPlace, JobKind::Restore, &JobState::Starting)
+            {
+                faults.push(Event::FindRisk);
+            }
             faults.extend(match job.state {
                 _ if kind == JobKind::Follow => Vec::new(),
                 JobState::Stopping if !has_acted => vec![Event::ActWhileStopping(kind)],
@@ -420,6 +426,13 @@ impl Model for World {
             Event::Evict(kind) => {
                 let failure = Failure { reason: HelperReason::PodFailed, message: "evicted".into() };
                 self.set_state(kind, JobState::Failed(failure));
+            }
+            Event::FindRisk => {
+                let message = "users changed, or add --accept=LostAccessChanges".into();
+                self.set_state(
+                    JobKind::Restore,
+                    JobState::Failed(Failure { reason: HelperReason::PodFailed, message }),
+                );
             }
             Event::Delete(kind) => self.set_state(kind, JobState::Stopping),
             Event::ActWhileStopping(kind) => self.act(kind),
