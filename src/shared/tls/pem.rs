@@ -6,11 +6,14 @@ use rustls::pki_types::pem::PemObject;
 
 const BEGIN: &str = "-----BEGIN ";
 
-/// Returns the text of a PEM file. An error continues a sentence whose subject is the file.
+/// The tag of an object identifier. Every certificate and revocation list in DER form has this byte, and no text does.
+const DER_TAG: char = '\u{6}';
+
+/// Returns the text of a PEM file, in which each block starts a line. An error continues a sentence whose subject is the file.
 ///
 /// # Errors
-/// If a block is in another encoding than the start of the file, as after `>>` in Windows PowerShell. The parser would
-/// take that block for a comment, and silently ignore a CA or a revocation list.
+/// If a part is DER or in another encoding than the start of the file, as after `>>` in Windows PowerShell. The parser
+/// would take that part for a comment, and silently ignore a CA or a revocation list.
 pub fn decode_pem(bytes: &[u8]) -> Result<String, &'static str> {
     let text = text::decode(bytes).lossy();
     // Without its zeros, ASCII is the same in UTF-8 and in UTF-16.
@@ -20,7 +23,20 @@ pub fn decode_pem(bytes: &[u8]) -> Result<String, &'static str> {
             "has UTF-16 without a byte order mark, or mixes UTF-16 with UTF-8; save each of its parts as UTF-8",
         );
     }
-    Ok(text)
+    if text.contains(BEGIN) && text.contains(DER_TAG) {
+        return Err(
+            "mixes PEM with DER; convert the DER part with `openssl x509 -inform DER` or `openssl crl -inform DER`",
+        );
+    }
+    Ok(align_boundaries(&text))
+}
+
+/// Moves each BEGIN and END to the start of a line, where the parser looks for it. A block is indented if it was copied
+/// from YAML, and `cat` joins two boundaries if a file lacks its last line break.
+fn align_boundaries(text: &str) -> String {
+    let separated = text.replace(text::BYTE_ORDER_MARK, "").replace("----------BEGIN ", "-----\n-----BEGIN ");
+    let lines = separated.split_inclusive('\n');
+    lines.map(|line| if line.trim_start().starts_with("-----") { line.trim_start() } else { line }).collect()
 }
 
 /// Returns the label and the contents of each well-formed block.

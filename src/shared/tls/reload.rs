@@ -56,7 +56,11 @@ impl Contents {
 
     /// Returns at least one certificate.
     pub(crate) fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, Error> {
-        let all = self.labeled_certificates(&self.text()?)?;
+        let text = self.text()?;
+        if text.trim().is_empty() {
+            return Err(self.error("is empty; write a PEM certificate to it"));
+        }
+        let all = self.labeled_certificates(&text)?;
         if all.is_empty() {
             return Err(self.error(
                 "contains no PEM certificate; if it is in DER form, convert it with `openssl x509 -inform DER`",

@@ -458,7 +458,8 @@ async fn a_bad_file_is_reported_and_the_previous_one_stays_in_use() {
     let key =
         |label: &str| format!("{}-----BEGIN {label}-----\nAAAA\n-----END {label}-----\n", renewed.pem());
     for (contents, expected) in [
-        (String::new(), "contains no PEM certificate"),
+        (String::new(), "is empty"),
+        ("text".to_owned(), "contains no PEM certificate"),
         (renewed.pem()[..100].to_owned(), "truncated or malformed"),
         (renewed.pem(), "contains no PEM private key"),
         (key("ENCRYPTED PRIVATE KEY"), "an encrypted private key"),
@@ -525,6 +526,68 @@ fn no_ca_is_skipped_because_of_its_encoding() {
         assert!(count(&parts).unwrap_err().ends_with("save each of its parts as UTF-8"));
     }
     assert!(count(&[ca.der()]).unwrap_err().ends_with("convert it with `openssl x509 -inform DER`"));
+}
+
+fn indented(text: &str) -> String {
+    text.lines().map(|line| format!("  {line}\n")).collect()
+}
+
+#[test]
+fn no_ca_is_skipped_because_of_how_its_file_was_joined() {
+    let ca = issue("ca", None, &[CA]);
+    let pem = ca.pem();
+    let count = |parts: [&[u8]; 2]| {
+        let file = reload::Contents { path: "ca".into(), bytes: parts.concat() };
+        file.ca_certificates().map(|all| all.len()).map_err(|error| error.0)
+    };
+    for save in [|text: &str| text.as_bytes().to_vec(), as_marked_utf_8, as_utf_16] {
+        assert_eq!(count([&save(pem.trim_end()), &save(&pem)]), Ok(2));
+        assert_eq!(count([&save(&pem), &save(&indented(&pem))]), Ok(2));
+    }
+    let disabled: String = pem.lines().map(|line| format!("# {line}\n")).collect();
+    assert_eq!(count([pem.as_bytes(), disabled.as_bytes()]), Ok(1));
+    for parts in [[pem.as_bytes(), ca.der()], [ca.der(), pem.as_bytes()]] {
+        assert!(count(parts).unwrap_err().starts_with("ca mixes PEM with DER"));
+    }
+    // The operator compares the text that it derives from a Secret with what it has stored.
+    let ordinary = format!("Certificate:\r\n    Data:\r\n{pem}");
+    assert_eq!(decode_pem(ordinary.as_bytes()), Ok(ordinary));
+}
+
+#[test]
+fn no_revocation_list_is_skipped_because_of_how_its_file_was_joined() {
+    let revoking = fs::read_to_string(testdata("rsa-revoked.pem")).unwrap();
+    let revoking_der =
+        rustls::pki_types::CertificateRevocationListDer::from_pem_slice(revoking.as_bytes()).unwrap();
+    let certificate = CertificateDer::from_pem_slice(&fs::read(testdata("rsa.pem")).unwrap()).unwrap();
+    let (_, certificate) = x509_parser::parse_x509_certificate(&certificate).unwrap();
+    let empty = rcgen::CertificateRevocationListParams {
+        this_update: date_time_ymd(2020, 1, 1),
+        next_update: date_time_ymd(2021, 1, 1),
+        crl_number: 1.into(),
+        issuing_distribution_point: None,
+        revoked_certs: Vec::new(),
+        key_identifier_method: rcgen::KeyIdMethod::Sha256,
+    };
+    let empty = empty.signed_by(&issue("other", None, &[CA])).unwrap();
+    let empty_pem = empty.pem().unwrap();
+    let is_revoked = |parts: [&[u8]; 2]| {
+        let file = reload::Contents { path: "crl".into(), bytes: parts.concat() };
+        trust::RevokedSerials::parse([&file])
+            .map(|serials| serials.contains(&certificate))
+            .map_err(|error| error.0)
+    };
+    assert_eq!(is_revoked([empty.der(), b"\n"]), Ok(false));
+    assert_eq!(is_revoked([empty.der(), &revoking_der]), Ok(true));
+    assert_eq!(is_revoked([empty_pem.trim_end().as_bytes(), revoking.as_bytes()]), Ok(true));
+    assert_eq!(is_revoked([empty_pem.as_bytes(), indented(&revoking).as_bytes()]), Ok(true));
+    assert!(is_revoked([empty_pem.as_bytes(), &revoking_der]).unwrap_err().contains("mixes PEM with DER"));
+    assert!(is_revoked([empty.der(), revoking.as_bytes()]).unwrap_err().contains("mixes PEM with DER"));
+    assert!(
+        is_revoked([empty.der(), &revoking_der[..50]])
+            .unwrap_err()
+            .contains("not a certificate revocation list")
+    );
 }
 
 #[test]

@@ -173,8 +173,16 @@ impl FromFiles<1> for RevokedSerials {
         };
         let mut serials = HashSet::new();
         for der in &lists {
-            let (_, list) = x509_parser::parse_x509_crl(der).map_err(|_| invalid())?;
-            serials.extend(list.iter_revoked_certificates().map(|entry| entry.serial().to_bytes_be()));
+            // `cat` may have joined several DER lists.
+            let mut unread: &[u8] = der;
+            loop {
+                let (rest, list) = x509_parser::parse_x509_crl(unread).map_err(|_| invalid())?;
+                serials.extend(list.iter_revoked_certificates().map(|entry| entry.serial().to_bytes_be()));
+                unread = rest.trim_ascii_start();
+                if unread.is_empty() {
+                    break;
+                }
+            }
         }
         Ok(RevokedSerials(serials))
     }
