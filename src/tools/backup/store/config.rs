@@ -50,10 +50,15 @@ impl StoreConfig {
     /// Like [`Self::open`], but first creates a missing directory. Buckets are never created.
     pub fn create(&self) -> Result<Store> {
         if self.url.provider == Provider::File && self.validate().is_ok() {
-            create_directory(&self.directory()).map_err(|error| {
-                let reason =
-                    if is_out_of_space(&error) { Reason::StoreFull } else { Reason::StoreUnavailable };
-                reason.error(format!("cannot create {}: {error}", self.url))
+            create_directory(&self.directory(), None).map_err(|error| {
+                let (reason, advice) = match is_out_of_space(&error) {
+                    true => (Reason::StoreFull, "free some space"),
+                    false => (
+                        Reason::StoreUnavailable,
+                        "correct the URL, or create the directory and give it to this user",
+                    ),
+                };
+                reason.error(format!("cannot create {}: {error}; {advice}", self.url))
             })?;
         }
         self.open()

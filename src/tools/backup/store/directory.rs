@@ -102,7 +102,7 @@ pub(super) fn remove_empty_parents(root: &Path, file: &Path) {
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::PermissionsExt;
+    use std::os::unix::fs::{MetadataExt, PermissionsExt};
     use std::time::SystemTime;
 
     use tempfile::TempDir;
@@ -203,6 +203,27 @@ mod tests {
                 "{directory} lost its group"
             );
         }
+    }
+
+    #[tokio::test]
+    async fn new_files_belong_to_the_owner_of_the_store() {
+        let (root, store) = store_with(&[]);
+        // Only root can give the store away. Any other user stays its owner.
+        if rustix::process::geteuid().is_root() {
+            std::os::unix::fs::chown(root.path(), Some(65534), None).unwrap();
+        }
+        store.put("archive/c/1.zst", "data".into()).await.unwrap();
+        store.put_if_absent("backups/a/manifest.json", "data".into()).await.unwrap();
+        store.start_upload("backups/a/b").await.unwrap().complete().await.unwrap();
+        let owner = |path: &str| fs::metadata(root.path().join(path)).unwrap().uid();
+        assert_eq!(Vec::from_iter(tree(&root).iter().map(|path| owner(path))), [owner(""); 7]);
+    }
+
+    #[test]
+    fn a_denied_directory_gets_no_advice_about_credentials() {
+        let (_root, store) = store_with(&[]);
+        let error = store.error("list", BACKUPS, &local_error(rustix::io::Errno::ACCESS.into())).to_string();
+        assert!(error.contains("chown -R") && !error.contains("credentials"), "{error}");
     }
 
     #[tokio::test]

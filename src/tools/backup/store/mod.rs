@@ -217,6 +217,12 @@ impl Store {
             true => error::classify_with_identity(action, error),
             false => error::classify(action, error),
         };
+        let advice = match reason {
+            Reason::StoreAccessDenied if self.root.is_some() => {
+                "run this as the owner of the store, or give all its files to this user with `chown -R`"
+            }
+            _ => advice,
+        };
         let cause = error::describe(error, &self.secrets);
         reason.error(format!("cannot {action} {path} in {}; {advice}: {cause}", self.url))
     }

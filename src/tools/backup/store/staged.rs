@@ -3,15 +3,19 @@
 //! An object is written to a *staging file* `NAME#N`, synced, and then renamed. The library does the same, but cannot
 //! set a mode. The group's access is left to the umask or a default ACL, because the writers and readers of a volume
 //! may be different users of one group. Existing files and directories keep their modes.
+//!
+//! What root creates in another user's store belongs to that user. Otherwise one backup with `sudo` would lock the
+//! store's own archiver and retention out.
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt, fchown};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use kvorum_transfer::load::blocking;
 use object_store::{Error, MultipartUpload, PutMode, PutPayload, PutResult, UploadPart};
+use rustix::fs::{Mode, OFlags};
 
 use super::directory::{local_error, remove_empty_parents, unless_missing};
 
@@ -22,12 +26,31 @@ const DIRECTORY_ATTEMPTS_MAX: u32 = 8;
 /// Linux's magic numbers of ext4, XFS, Btrfs, ZFS and overlayfs. Their type differs between platforms.
 const LOCAL_FILE_SYSTEMS: [i128; 5] = [0xef53, 0x5846_5342, 0x9123_683e, 0x2fc1_2fc1, 0x794c_7630];
 
-/// Creates a directory and its parents durably, unless it exists.
-pub(super) fn create_directory(path: &Path) -> io::Result<()> {
+/// Creates a directory and its parents durably, unless it exists. `owner` gets those that are new.
+pub(super) fn create_directory(path: &Path, owner: Option<u32>) -> io::Result<()> {
     let Some(parent) = path.parent().filter(|_| !path.is_dir()) else { return Ok(()) };
-    create_directory(parent)?;
+    create_directory(parent, owner)?;
     DirBuilder::new().recursive(true).mode(DIRECTORY_MODE).create(path)?;
+    if owner.is_some() {
+        let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+        give_to(&rustix::fs::open(path, flags, Mode::empty())?.into(), owner);
+    }
     sync_parent(path)
+}
+
+/// Returns the owner of the store, if this process is root and the owner is not.
+fn other_owner(root: &Path) -> Option<u32> {
+    if !rustix::process::geteuid().is_root() {
+        return None;
+    }
+    fs::metadata(root).ok().map(|store| store.uid()).filter(|owner| *owner != 0)
+}
+
+/// A mounted bucket or an NFS export may refuse the change, and then decides the owner by itself.
+fn give_to(file: &File, owner: Option<u32>) {
+    if owner.is_some() {
+        let _ = fchown(file, owner, None);
+    }
 }
 
 fn sync_parent(path: &Path) -> io::Result<()> {
@@ -53,6 +76,7 @@ struct Staged {
 impl Staged {
     fn create(root: &Path, object: &Path) -> io::Result<(Staged, File)> {
         let mut staged = Staged { root: root.to_owned(), object: object.to_owned(), path: None };
+        let owner = other_owner(root);
         let mut number = 1;
         let mut directory_attempts = 0;
         loop {
@@ -60,6 +84,7 @@ impl Staged {
             path.push(format!("#{number}"));
             match File::options().write(true).create_new(true).mode(FILE_MODE).open(&path) {
                 Ok(file) => {
+                    give_to(&file, owner);
                     staged.path = Some(path.into());
                     return Ok((staged, file));
                 }
@@ -68,7 +93,7 @@ impl Staged {
                     if error.kind() == ErrorKind::NotFound && directory_attempts < DIRECTORY_ATTEMPTS_MAX =>
                 {
                     directory_attempts += 1;
-                    unless_missing(create_directory(object.parent().unwrap_or(root)))?;
+                    unless_missing(create_directory(object.parent().unwrap_or(root), owner))?;
                 }
                 Err(error) => return Err(error),
             }

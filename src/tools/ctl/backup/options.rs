@@ -36,11 +36,13 @@ pub(super) fn required<'a>(flags: &'a Flags, flag: &str) -> Result<&'a str> {
 }
 
 pub(crate) fn store(flags: &Flags) -> Result<StoreConfig> {
+    let url = flags.non_empty("store").ok_or_else(|| {
+        invalid("--store is required; set it or ETCDCTL_STORE to a URL such as s3://my-bucket/db".to_owned())
+    })?;
     let text = |flag| flags.non_empty(flag).map(str::to_owned);
     let variables = std::env::vars_os();
     Ok(StoreConfig {
-        url: store_url(required(flags, "store")?)
-            .map_err(|problem| invalid(format!("--store: {problem}")))?,
+        url: store_url(url).map_err(|problem| invalid(format!("--store: {problem}")))?,
         endpoint: text("store-endpoint"),
         region: text("store-region"),
         account: text("store-account"),
