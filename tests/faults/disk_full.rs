@@ -55,7 +55,8 @@ impl Volume {
     }
 
     fn has_ballast(&self) -> bool {
-        self.path.join("data/ballast").exists()
+        // The file is empty until its space is allocated.
+        fs::metadata(self.path.join("data/ballast")).is_ok_and(|file| file.len() > 0)
     }
 
     async fn wait_for_ballast(&self) {
@@ -176,6 +177,32 @@ fn the_ballast_rescues_a_member_whose_volume_is_filled_by_another_file() {
             volume.wait_for_ballast().await;
         });
     }
+}
+
+#[test]
+fn the_ballast_makes_room_for_a_recovery_by_hand() {
+    kvorum_test(LIMIT, async |ctx| {
+        let mut cluster = Cluster::prepare(ctx, plan(3, &[]));
+        let volume = Volume::start(ctx, &mut cluster).await;
+        let lost = format!("--lost={},{}", cluster.members[1].id().await, cluster.members[2].id().await);
+        load(&cluster.members[0], 2).await;
+        volume.wait_for_ballast().await;
+        cluster.members.iter_mut().for_each(Member::kill);
+        volume.fill(0);
+        let survivor = &mut cluster.members[0];
+        let recover = |words: &[&str]| {
+            let mut command = std::process::Command::new(program("kvorumctl"));
+            let output =
+                command.arg("recover").args(words).arg(&lost).arg(&survivor.data_dir).output().unwrap();
+            assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+            output.stdout
+        };
+        let planned: serde_json::Value = serde_json::from_slice(&recover(&["plan", "-w=json"])).unwrap();
+        assert!(volume.has_ballast(), "a plan changes nothing");
+        recover(&["apply", "--no-copy", "--plan", planned["plan"].as_str().unwrap()]);
+        survivor.start();
+        assert_eq!(range(survivor.client(), &range_request(0, 2)).await.kvs.len(), 2);
+    });
 }
 
 #[test]

@@ -457,6 +457,11 @@ fn by_hand_the_directories_that_are_left_come_to_a_plan_and_the_source_begins_an
         assert_eq!(seen[0]["position"]["config"]["voters"].as_array().map(Vec::len), Some(3));
         let missing = recover(&["inspect", "/nowhere"]).expect_err("there is nothing");
         assert!(missing.contains("/nowhere: not a member data directory"), "{missing}");
+        // Root may enter any directory, so a loop stands for the errors that say nothing about the data.
+        let looped = ctx.dir().join("looped");
+        std::os::unix::fs::symlink("looped", &looped).unwrap();
+        let unreadable = recover(&["inspect", looped.to_str().unwrap()]).expect_err("it cannot be read");
+        assert!(unreadable.contains("symbolic links"), "{unreadable}");
 
         let enough = recover(&["plan", &dirs[1], &dirs[2]]).expect_err("two of three are a majority");
         assert!(enough.contains("2 of 3 voters have intact volumes"), "{enough}");

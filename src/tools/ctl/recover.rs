@@ -3,11 +3,13 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use kvorum_bootstrap::{OfflineDirectory, OfflineError};
 use kvorum_core::recovery::{Evidence, LossRisk, Plan, PlanError, Position, Survivor, Token, Verdict, plan};
+use kvorum_storage::Ballast;
 use serde_json::json;
 
 use super::fail::{Exit, Failure};
@@ -30,6 +32,7 @@ struct Held {
     position: Position,
     /// The user whose server runs on it.
     owner: u32,
+    ballasts: Vec<Ballast>,
 }
 
 impl Held {
@@ -46,7 +49,13 @@ impl Held {
         Err(failed(&self.name, wanted))
     }
 
+    /// Frees the space that the member has reserved for a full volume, as its own start would.
+    fn make_room(&self) {
+        self.ballasts.iter().for_each(Ballast::release_if_full);
+    }
+
     fn begin_anew(&self, token: &Token) -> Result<(), Failure> {
+        self.make_room();
         self.disk.begin_anew(token).map_err(|error| failed(&self.name, error))
     }
 }
@@ -116,6 +125,7 @@ pub(super) fn apply(mut session: Session) -> Result<(), Failure> {
     };
     source.assert_ours()?;
     if !session.flags.bool("no-copy") {
+        source.make_room();
         let copy = source.disk.copy(&wanted).map_err(|error| {
             let advice = "free up disk space, or pass --no-copy to skip the copy";
             failed(&source.name, format!("cannot copy the directory: {error}; {advice}"))
@@ -153,12 +163,10 @@ fn hold_one(name: &str) -> Result<Held, Failure> {
         Some((data, wal)) => (PathBuf::from(data), Some(PathBuf::from(wal))),
         None => (PathBuf::from(name), None),
     };
-    let Some(member) = fs::metadata(data.join("member")).ok().filter(fs::Metadata::is_dir) else {
-        let wanted = "not a member data directory: the \"member\" subdirectory is missing";
-        return Err(Failure::new(Exit::Failed, format!("{}: {wanted}", data.display())));
-    };
-    if let Some(wal) = wal.as_ref().filter(|wal| !wal.is_dir()) {
-        return Err(Failure::new(Exit::Failed, format!("{}: WAL directory not found", wal.display())));
+    let missing = "not a member data directory: the \"member\" subdirectory is missing";
+    let member = require_directory(&data, &data.join("member"), missing)?;
+    if let Some(wal) = &wal {
+        require_directory(wal, wal, "WAL directory not found")?;
     }
     let disk = OfflineDirectory::open(&data, wal.as_deref()).map_err(|error| match error {
         // This error names the directory.
@@ -166,7 +174,22 @@ fn hold_one(name: &str) -> Result<Held, Failure> {
         OfflineError::Read(error) => failed(name, error),
     })?;
     let position = disk.position();
-    Ok(Held { name: name.to_owned(), disk, position, owner: member.uid() })
+    let ballasts = std::iter::once(&data).chain(&wal).map(|directory| Ballast::new(directory)).collect();
+    Ok(Held { name: name.to_owned(), disk, position, owner: member.uid(), ballasts })
+}
+
+/// Says `missing` only if that is known, because a user may take it for the loss of the member.
+fn require_directory(given: &Path, path: &Path, missing: &str) -> Result<fs::Metadata, Failure> {
+    let problem = match fs::metadata(path) {
+        Ok(found) if found.is_dir() => return Ok(found),
+        Ok(_) => missing.to_owned(),
+        Err(error) => match error.kind() {
+            ErrorKind::NotFound | ErrorKind::NotADirectory => missing.to_owned(),
+            ErrorKind::PermissionDenied => format!("{error}; run this as the user that owns the data"),
+            _ => error.to_string(),
+        },
+    };
+    Err(failed(&given.to_string_lossy(), problem))
 }
 
 fn failed(name: &str, error: impl std::fmt::Display) -> Failure {
