@@ -245,7 +245,16 @@ pub(crate) fn helm_scale(bench: &'static Bench) -> Result<()> {
                 "--filename",
                 &file.to_string_lossy(),
             ])?;
-            anyhow::Ok(output.lines().map(str::to_owned).collect::<BTreeSet<_>>())
+            let mut specs = BTreeSet::new();
+            for line in output.lines() {
+                let mut spec: Value = serde_json::from_str(line)?;
+                // The chart marks the PVCs of its release, to recognize them after a rename.
+                if let Some(Value::Object(labels)) = spec.pointer_mut("/storage/labels") {
+                    labels.remove("charts.kvorum.dev/release");
+                }
+                specs.insert(spec.to_string());
+            }
+            anyhow::Ok(specs)
         });
     let (from_chart, from_sample) = (from_chart?, from_sample?);
     ensure!(
