@@ -67,7 +67,7 @@ check_wide_tables() {
   local width page
   for width in 500 1400; do
     call window/rect "{\"width\": $width, \"height\": 1000}" >/dev/null
-    for page in start/guarantees reference/server reference/benchmarks move/README; do
+    for page in start/guarantees reference/flags reference/benchmarks move/README; do
       open "docs/$page.html"
       expect "the tables of $page fit or scroll at $width pixels" "
         [...document.querySelectorAll('main table')].every(table =>
