@@ -224,7 +224,7 @@ pub(crate) fn helm_scale(bench: &'static Bench) -> Result<()> {
         db.patch("{deletionProtection: false}")?;
         bench.helm(&["uninstall", db.name, "--namespace", NAMESPACE, "--wait"])?;
     }
-    let values = chart.join("values-production.yaml");
+    let values = bench.path("charts/kvorum-cluster/values-production.yaml");
     let render = [
         "template",
         "production",
