@@ -14,7 +14,9 @@ const EVERYWHERE: &[&str] = &[""];
 
 /// Code whose results depend only on its arguments.
 const PURE: &[&str] = &[
-    "shared/core/flags/",
+    "shared/flags/",
+    "shared/core/duration.rs",
+    "shared/core/host_url.rs",
     "shared/core/membership/",
     "shared/core/recovery/",
     "server/state/apply/",

@@ -141,7 +141,7 @@ fn compare_fields(path: &str, crd: &Value, chart: &Value, missing: &mut Vec<Stri
 
 #[test]
 fn the_flags_match_the_parser() {
-    compare_tables("docs/reference/flags.md", &[("flags", kvorum_core::flags::markdown())]);
+    compare_tables("docs/reference/flags.md", &[("flags", kvorum_flags::markdown())]);
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use k8s_openapi::api::core::v1::EnvVar;
 use kvorum_api::{AutoCompactionMode, KvorumClusterSpec, MembershipMode};
-use kvorum_core::flags::GoDuration;
+use kvorum_core::duration::GoDuration;
 
 use super::names::{Addressing, with_scheme};
 use super::overrides::{is_flag, is_variable};

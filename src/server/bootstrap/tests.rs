@@ -6,7 +6,7 @@ use std::time::Duration;
 use axum::Router;
 use kvorum_client::{MemberState, Names, ServerState};
 use kvorum_core::feature::{FeatureLevel, MemberLevels};
-use kvorum_core::flags::HostUrl;
+use kvorum_core::host_url::HostUrl;
 use kvorum_core::membership::Member;
 use kvorum_core::reason::ReasonCode;
 use kvorum_core::recovery::{LogId, Token};

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use http::Uri;
-use kvorum_core::flags::HostUrl;
+use kvorum_core::host_url::HostUrl;
 use kvorum_tls::CertificateRejection;
 use parking_lot::Mutex;
 use tokio::time::Instant;

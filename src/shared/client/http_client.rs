@@ -14,7 +14,7 @@ use http_body_util::{BodyExt, Full, Limited};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::proxy::Tunnel;
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use kvorum_core::flags::HostUrl;
+use kvorum_core::host_url::HostUrl;
 use tokio::time::timeout;
 use tower::{ServiceExt, service_fn};
 

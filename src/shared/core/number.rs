@@ -9,7 +9,7 @@ pub enum NumberError {
 
 impl NumberError {
     /// Returns the error text of Go's `flag` package.
-    pub(crate) fn as_flag_error(self) -> &'static str {
+    pub fn as_flag_error(self) -> &'static str {
         match self {
             NumberError::Syntax => "parse error",
             NumberError::Range => "value out of range",

@@ -4,7 +4,7 @@
 
 use jiff::{Span, SpanRelativeTo};
 
-use crate::flags::GoDuration;
+use crate::duration::GoDuration;
 use crate::number::parse_uint;
 
 // With the longest month and year, a retention is never shorter than on the calendar.

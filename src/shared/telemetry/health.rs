@@ -18,7 +18,7 @@ use axum::extract::{RawQuery, State};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
-use kvorum_core::flags::GoDuration;
+use kvorum_core::duration::GoDuration;
 use kvorum_core::membership::{Alarm, AlarmKind};
 use kvorum_core::types::{ETCD_VERSION, KVORUM_VERSION};
 use serde_json::json;

@@ -102,7 +102,7 @@ fn execute(
 }
 
 fn environment() -> Result<Environment, Failure> {
-    let environment = kvorum_core::flags::texts(std::env::vars_os(), |name| name.starts_with("ETCDCTL_"));
+    let environment = kvorum_flags::texts(std::env::vars_os(), |name| name.starts_with("ETCDCTL_"));
     environment.map_err(|problem| Failure::new(Exit::Failed, problem))
 }
 

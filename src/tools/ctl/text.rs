@@ -4,7 +4,7 @@
 
 use std::fmt::Write;
 
-use kvorum_core::flags::GoDuration;
+use kvorum_core::duration::GoDuration;
 use kvorum_core::number;
 
 pub(super) fn lossy(bytes: &[u8]) -> String {

@@ -1,7 +1,5 @@
 //! The server's configuration file, including the YAML loader that the operator also uses.
 
-use kvorum_core::flags;
-
 const YAML: &str = "\
 name: &name 'a'
 initial-cluster-token: *name
@@ -21,12 +19,12 @@ peer-transport-security:
 const JSON: &str = r#"{"Name": "a", "listen-client-urls": "http://[::1]:2379", "wal-dir": null}"#;
 
 pub fn run(input: &[u8]) -> bool {
-    flags::from_file(&String::from_utf8_lossy(input))
+    kvorum_flags::from_file(&String::from_utf8_lossy(input))
         .map(|settings| crate::flags::read_all(&settings))
         .is_ok()
 }
 
 pub fn seeds() -> Vec<Vec<u8>> {
-    let defaults = flags::all().map(|flag| format!("{}: {}\n", flag.name, flag.default).into_bytes());
+    let defaults = kvorum_flags::all().map(|flag| format!("{}: {}\n", flag.name, flag.default).into_bytes());
     defaults.filter(|seed| run(seed)).chain([YAML.into(), JSON.into()]).collect()
 }

@@ -4,7 +4,8 @@ use std::ffi::OsString;
 use std::hint::black_box;
 use std::os::unix::ffi::OsStringExt;
 
-use kvorum_core::flags::{self, Asked, GoDuration, Settings, Value};
+use kvorum_core::duration::GoDuration;
+use kvorum_flags::{Asked, Settings, Value};
 
 /// The input has one argument per line. A line `$NAME=VALUE` is an environment variable.
 pub fn run(input: &[u8]) -> bool {
@@ -16,13 +17,13 @@ pub fn run(input: &[u8]) -> bool {
             _ => arguments.push(text(line)),
         }
     }
-    let Ok(Asked::Start(settings)) = flags::read(arguments, environment) else { return false };
+    let Ok(Asked::Start(settings)) = kvorum_flags::read(arguments, environment) else { return false };
     read_all(&settings);
     true
 }
 
 pub fn seeds() -> Vec<Vec<u8>> {
-    let defaults = flags::all().flat_map(|flag| {
+    let defaults = kvorum_flags::all().flat_map(|flag| {
         [format!("--{}={}", flag.name, flag.default), format!("${}={}", flag.variable(), flag.default)]
     });
     let mut seeds: Vec<_> = defaults.map(String::into_bytes).filter(|seed| run(seed)).collect();
@@ -34,7 +35,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
 
 /// Reads and formats every value that was set.
 pub(crate) fn read_all(settings: &Settings) {
-    for flag in flags::all().filter(|flag| settings.is_set(flag.name)) {
+    for flag in kvorum_flags::all().filter(|flag| settings.is_set(flag.name)) {
         let value = settings.value(flag.name);
         let text = black_box(value.to_string());
         if let Value::Duration(duration) = value {

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use hickory_server::proto::op::Message;
 use hickory_server::proto::rr::RecordType;
 use kvorum::client::{Names, Role};
-use kvorum_core::flags::HostUrl;
+use kvorum_core::host_url::HostUrl;
 use kvorum_testkit::address::{Address, PEER_PORT};
 use kvorum_testkit::call::add_member;
 use kvorum_testkit::cluster::{Cluster, ClusterConfig};

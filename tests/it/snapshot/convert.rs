@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use kvorum::proto::etcdserverpb as pb;
 use kvorum_client::{HttpClient, Role};
-use kvorum_core::flags::HostUrl;
+use kvorum_core::host_url::HostUrl;
 use kvorum_testkit::call::{add_member, members, promote_member, range, remove_member};
 use kvorum_testkit::cluster::{Cluster, ClusterConfig};
 use kvorum_testkit::context::TestContext;

@@ -22,7 +22,7 @@ fn set_peer_url(member: &mut Member, url: String) {
 
 /// Gives the member a certificate for its own address and for 127.0.0.1, from which it dials.
 fn add_certificate(member: &mut Member, ca: &Authority) {
-    let url = kvorum_core::flags::HostUrl::parse(&member.peer_url).unwrap();
+    let url = kvorum_core::host_url::HostUrl::parse(&member.peer_url).unwrap();
     member.flags.extend(tls_flags("peer-", ca, &ca.issue(&member.name, &[url.host(), "127.0.0.1"])));
 }
 
@@ -100,12 +100,12 @@ fn a_member_reports_why_its_peer_rejects_its_certificate() {
                 member.flags.iter_mut().for_each(|flag| *flag = flag.replace(url, &secure));
             }
             // The members dial from 127.0.0.1, which these certificates lack.
-            let url = kvorum_core::flags::HostUrl::parse(&member.peer_url).unwrap();
+            let url = kvorum_core::host_url::HostUrl::parse(&member.peer_url).unwrap();
             member.flags.extend(tls_flags("peer-", &ca, &ca.issue(&member.name, &[url.host()])));
             member.start();
         }
         let member = &cluster.members[0];
-        let own = kvorum_core::flags::HostUrl::parse(&member.peer_url).unwrap();
+        let own = kvorum_core::host_url::HostUrl::parse(&member.peer_url).unwrap();
         let expected = format!(
             "it rejects this member's certificate, and logs: x509: certificate is valid for {}, not 127.0.0.1; add \
              the address",

@@ -20,7 +20,7 @@ use kvorum_bootstrap::{
     self as bootstrap, BootstrapFlags, Bootstrapper, Host, Identity, ServerHooks, Unidentified,
 };
 use kvorum_client::MemberState;
-use kvorum_core::flags::HostUrl;
+use kvorum_core::host_url::HostUrl;
 use kvorum_core::membership::{Change, Refusal};
 use kvorum_core::types::{LeaseId, MemberId, Revision};
 use kvorum_raft::{self as raft, Condition, Handle, PREFACE, Start};

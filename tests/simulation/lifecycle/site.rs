@@ -6,7 +6,7 @@ use std::time::Duration;
 use kvorum_bootstrap::{BootstrapFlags, ClusterState, Recover, Source};
 use kvorum_client::{MemberState, ServerState};
 use kvorum_core::feature::FeatureLevel;
-use kvorum_core::flags::HostUrl;
+use kvorum_core::host_url::HostUrl;
 use kvorum_core::membership::{Change, Member};
 use kvorum_core::recovery::Position;
 use kvorum_core::types::MemberId;

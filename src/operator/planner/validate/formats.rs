@@ -1,7 +1,7 @@
 //! Checks quantities and durations. The CRD uses patterns for these, which cannot carry a helpful message.
 
 use kvorum_api::{AutoCompactionMode, KvorumClusterSpec, PodSettings};
-use kvorum_core::flags::GoDuration;
+use kvorum_core::duration::GoDuration;
 use kvorum_core::units::parse_bytes;
 
 /// Checks the formats that every stored spec must satisfy.

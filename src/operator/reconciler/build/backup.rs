@@ -3,7 +3,7 @@
 use k8s_openapi::api::core::v1::{EnvVar, Pod};
 use kube::{Resource, ResourceExt};
 use kvorum_api::{BackupRisk, KvorumBackup, KvorumBackupSpec, KvorumCluster, KvorumClusterSpec};
-use kvorum_core::flags::GoDuration;
+use kvorum_core::duration::GoDuration;
 use kvorum_core::transfer::{ACCEPT_VARIABLE, OWNER_VARIABLE, Risk};
 use kvorum_planner::backup::{ClusterState, adoption, attempt, encryption, retention};
 use kvorum_planner::import::role;

@@ -24,7 +24,7 @@
 use std::collections::BTreeMap;
 
 use kvorum_core::feature::PeerTooOld;
-use kvorum_core::flags::HostUrl;
+use kvorum_core::host_url::HostUrl;
 use kvorum_core::membership::Member;
 use kvorum_core::recovery::Epoch;
 use kvorum_core::types::{ClusterId, MemberId};

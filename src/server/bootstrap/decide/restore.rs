@@ -4,7 +4,7 @@
 //! accepts. If the member is restored again, it has lost its votes and its log, and those peers reject it. A peer that
 //! never met the first directory accepts the second; [`kvorum_raft::Lineage`] then keeps the two clusters apart.
 
-use kvorum_core::flags::HostUrl;
+use kvorum_core::host_url::HostUrl;
 use kvorum_core::membership::Member;
 
 use crate::decide::handshake;

@@ -13,7 +13,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use kvorum_core::flags::HostUrl;
+use kvorum_core::host_url::HostUrl;
 use kvorum_core::membership::Member;
 use kvorum_core::recovery::{Epoch, Token};
 use kvorum_core::types::{ClusterId, MemberId, Release};

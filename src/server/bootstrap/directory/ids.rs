@@ -1,7 +1,7 @@
 //! Member and cluster IDs as etcd computes them, so that the same flags give the same IDs.
 
 use aws_lc_rs::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY as SHA1};
-use kvorum_core::flags::HostUrl;
+use kvorum_core::host_url::HostUrl;
 use kvorum_core::types::{ClusterId, MemberId};
 
 use crate::flags::initial_cluster::InitialCluster;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use kvorum_core::flags::HostUrl;
+use kvorum_core::host_url::HostUrl;
 use serde::{Deserialize, Serialize};
 
 /// Names and peer URLs of the members that a cluster begins with.

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use kvorum_client::{Timeouts, Tls, User};
 use kvorum_core::feature::FeatureLevel;
-use kvorum_core::flags::{HostUrl, Scheme};
 use kvorum_core::hints::PeerHints;
+use kvorum_core::host_url::{HostUrl, Scheme};
 use kvorum_core::recovery::Token;
 
 use crate::flags::initial_cluster::InitialCluster;

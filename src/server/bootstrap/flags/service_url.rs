@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use kvorum_core::flags::HostUrl;
+use kvorum_core::host_url::HostUrl;
 
 /// `http[s]://host[:port]/path/TOKEN`, kept as it was written: member IDs are made of these very characters.
 #[derive(Clone, Debug, PartialEq, Eq)]

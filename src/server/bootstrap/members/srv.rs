@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_client::ServerState;
-use kvorum_core::flags::{HostUrl, Scheme};
+use kvorum_core::host_url::{HostUrl, Scheme};
 use kvorum_core::reason::ReasonCode;
 use tokio::time::{Instant, sleep};
 

@@ -8,7 +8,7 @@ use futures::future::join_all;
 use http::Method;
 use kvorum_client::{MemberState, StandbyPhase, StandbyState};
 use kvorum_core::feature::{MemberLevels, PeerTooOld};
-use kvorum_core::flags::HostUrl;
+use kvorum_core::host_url::HostUrl;
 use kvorum_core::membership::Member;
 use kvorum_core::recovery::Epoch;
 use kvorum_core::space::PeerFree;

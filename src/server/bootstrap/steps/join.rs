@@ -11,7 +11,7 @@ use futures::StreamExt;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use kvorum_client::{ServerState, Waiting};
-use kvorum_core::flags::HostUrl;
+use kvorum_core::host_url::HostUrl;
 use kvorum_core::membership::Member;
 use kvorum_core::reason::ReasonCode;
 use kvorum_core::recovery::Epoch;

@@ -22,10 +22,11 @@ use compaction::{min_retention, retention};
 use kvorum_bootstrap::BootstrapFlags;
 use kvorum_client::Names;
 use kvorum_core::feature::FeatureLevel;
-use kvorum_core::flags::{self, Asked, HostUrl, Note, Settings};
+use kvorum_core::host_url::HostUrl;
 use kvorum_core::text::{self, Text};
 use kvorum_core::types::{ETCD_VERSION, KVORUM_VERSION};
 use kvorum_core::yaml;
+use kvorum_flags::{Asked, Note, Settings};
 use kvorum_telemetry::logs;
 use logging::{audit_log, log_options};
 use notes::{Advice, DEPRECATIONS, log_advice, log_note};
@@ -215,7 +216,7 @@ impl NotStarted {
     pub fn report(&self) -> String {
         match self {
             NotStarted::Asked(text) => text.clone(),
-            NotStarted::Usage(problem) => format!("{problem}\n{}\n", flags::usage_for(program_name())),
+            NotStarted::Usage(problem) => format!("{problem}\n{}\n", kvorum_flags::usage_for(program_name())),
             NotStarted::Invalid(problem) => {
                 tracing::warn!(error = problem, "failed to verify flags");
                 String::new()
@@ -238,12 +239,12 @@ fn program_name() -> &'static str {
     if std::path::Path::new(&path).ends_with("etcd") { "etcd" } else { "kvorum" }
 }
 
-impl From<flags::Error> for NotStarted {
-    fn from(error: flags::Error) -> Self {
+impl From<kvorum_flags::Error> for NotStarted {
+    fn from(error: kvorum_flags::Error) -> Self {
         match &error {
-            flags::Error::Usage(problem) => NotStarted::Usage(problem.clone()),
-            flags::Error::Invalid(problem) => NotStarted::Invalid(problem.clone()),
-            flags::Error::Shadowed { variable } => {
+            kvorum_flags::Error::Usage(problem) => NotStarted::Usage(problem.clone()),
+            kvorum_flags::Error::Invalid(problem) => NotStarted::Invalid(problem.clone()),
+            kvorum_flags::Error::Shadowed { variable } => {
                 NotStarted::Shadowed { text: error.to_string(), variable: variable.clone() }
             }
         }
@@ -264,23 +265,23 @@ impl Config {
         environment: impl IntoIterator<Item = (OsString, OsString)>,
     ) -> Result<Config, NotStarted> {
         let (argv, environment) = (Vec::from_iter(argv), Vec::from_iter(environment));
-        match flags::read(argv.clone(), environment.clone())? {
+        match kvorum_flags::read(argv.clone(), environment.clone())? {
             Asked::Start(settings) => Config::from_settings(&settings),
             Asked::StartFromFile(path) => {
                 let unreadable = |error| NotStarted::Invalid(format!("open {path}: {error}"));
                 let text = text::read(path.as_ref(), yaml::FILE_BYTES_MAX)
                     .and_then(Text::strict)
                     .map_err(unreadable)?;
-                let mut settings = flags::from_file(&text)?;
-                flags::read_beside_file(&mut settings, &argv, &environment)?;
+                let mut settings = kvorum_flags::from_file(&text)?;
+                kvorum_flags::read_beside_file(&mut settings, &argv, &environment)?;
                 let mut config = Config::from_settings(&settings)?;
                 config.advice.insert(0, Advice::FromFile(path));
                 Ok(config)
             }
             Asked::Help if program_name() == "kvorum" && argv.iter().any(|word| word == "-h") => {
-                Err(NotStarted::Asked(flags::short_help()))
+                Err(NotStarted::Asked(kvorum_flags::short_help()))
             }
-            Asked::Help => Err(NotStarted::Asked(flags::help_for(program_name()))),
+            Asked::Help => Err(NotStarted::Asked(kvorum_flags::help_for(program_name()))),
             Asked::Version => Err(NotStarted::Asked(version())),
         }
     }

@@ -5,7 +5,7 @@ use std::os::unix::fs::FileTypeExt;
 use std::time::Duration;
 use std::{fs, io};
 
-use kvorum_core::flags::HostUrl;
+use kvorum_core::host_url::HostUrl;
 use kvorum_core::types::to_listen_on;
 use socket2::{Domain, Protocol, SockAddr, Socket, TcpKeepalive, Type};
 use tokio::net::{TcpListener, UnixListener};

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_client::{Client, Identity, Names, Timeouts, Tls, User};
-use kvorum_core::flags::Settings;
 use kvorum_core::text::{self, BYTE_ORDER_MARK};
 use kvorum_core::transfer::config_file;
+use kvorum_flags::Settings;
 
 use crate::rpc::SourceConnector;
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use axum::routing::get;
 use axum::{Json, Router};
-use kvorum_core::flags::HostUrl;
+use kvorum_core::host_url::HostUrl;
 use kvorum_telemetry::metrics::Metrics;
 use kvorum_tls::{
     Acceptor, ClientOptions, Connector, Error, FileStatus, KeyPairFiles, ServerOptions, Workers,

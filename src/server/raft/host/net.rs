@@ -4,7 +4,7 @@ use std::io;
 use std::net::SocketAddr;
 
 use kvorum_core::dial;
-use kvorum_core::flags::HostUrl;
+use kvorum_core::host_url::HostUrl;
 use kvorum_tls::{Connector, Protocol, Socket, Stream};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite};

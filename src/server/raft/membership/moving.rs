@@ -28,7 +28,7 @@ use std::sync::Arc;
 use bytes::BytesMut;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use kvorum_core::flags::HostUrl;
+use kvorum_core::host_url::HostUrl;
 use kvorum_state::apply::{Command, INCARNATION_FEATURE_LEVEL, Incarnation};
 use tokio::time::{sleep, timeout};
 

@@ -8,7 +8,7 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kvorum_core::flags::HostUrl;
+use kvorum_core::host_url::HostUrl;
 use kvorum_core::membership::Member;
 use kvorum_core::types::MemberId;
 use kvorum_state::engine::{Replacement, salvage_members};

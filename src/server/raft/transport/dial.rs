@@ -11,7 +11,7 @@ use futures::StreamExt;
 use futures::future::{Either, ready, select};
 use futures::stream::FuturesUnordered;
 use kvorum_core::feature::MemberLevels;
-use kvorum_core::flags::HostUrl;
+use kvorum_core::host_url::HostUrl;
 use kvorum_core::recovery::Epoch;
 use kvorum_core::types::{ClusterId, MemberId};
 use kvorum_core::verdict::Cause;

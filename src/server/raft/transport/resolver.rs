@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use kvorum_core::flags::HostUrl;
 use kvorum_core::hints::PeerHints;
+use kvorum_core::host_url::HostUrl;
 
 type Resolve = dyn Fn(String) -> BoxFuture<'static, io::Result<Vec<IpAddr>>> + Send + Sync;
 

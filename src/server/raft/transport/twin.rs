@@ -17,7 +17,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use futures::future::join_all;
-use kvorum_core::flags::HostUrl;
+use kvorum_core::host_url::HostUrl;
 use kvorum_core::membership::Members;
 use tokio::time::{sleep, sleep_until, timeout};
 

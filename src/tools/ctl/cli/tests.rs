@@ -1,5 +1,5 @@
 use jiff::Timestamp;
-use kvorum_core::flags::GoDuration;
+use kvorum_core::duration::GoDuration;
 use kvorum_core::units;
 
 use super::*;

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use http::{HeaderMap, Request, StatusCode};
 use kvorum_core::feature::PeerTooOld;
-use kvorum_core::flags::HostUrl;
+use kvorum_core::host_url::HostUrl;
 use kvorum_core::membership::Member;
 use kvorum_core::types::{ClusterId, MemberId};
 use kvorum_storage::fs::{Disk, Fs};

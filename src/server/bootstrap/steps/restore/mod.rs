@@ -12,7 +12,7 @@ pub(crate) mod quorum;
 use std::io;
 use std::path::PathBuf;
 
-use kvorum_core::flags::HostUrl;
+use kvorum_core::host_url::HostUrl;
 use kvorum_core::membership::Member;
 use kvorum_core::types::{ClusterId, MemberId, Revision};
 use kvorum_snapshot::{Checksum, FileError, Progress, Snapshot};

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use kvorum_client::{ServerState, Waiting};
-use kvorum_core::flags::HostUrl;
+use kvorum_core::host_url::HostUrl;
 use kvorum_core::membership::Member;
 use kvorum_core::reason::ReasonCode;
 use tokio::time::timeout;

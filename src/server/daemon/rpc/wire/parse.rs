@@ -2,7 +2,7 @@
 //! (its `v3rpc/key.go`). After this file no field is doubtful.
 
 use bytes::Bytes;
-use kvorum_core::flags::HostUrl;
+use kvorum_core::host_url::HostUrl;
 use kvorum_core::types::Revision;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_state::apply::codec;

@@ -6,8 +6,9 @@ use std::path::PathBuf;
 use kvorum_bootstrap::discovery::{ServiceUrl, ServiceV3, parse_proxy};
 use kvorum_bootstrap::{BootstrapFlags, ClusterState, Recover, Source, SrvSource};
 use kvorum_client::{Identity, Timeouts, Tls, User};
-use kvorum_core::flags::{HostUrl, Settings};
 use kvorum_core::hints::PeerHints;
+use kvorum_core::host_url::HostUrl;
+use kvorum_flags::Settings;
 
 use super::max_feature_level;
 

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use kvorum_core::flags::{GoDuration, Settings};
+use kvorum_core::duration::GoDuration;
 use kvorum_core::units;
+use kvorum_flags::Settings;
 
 use super::AutoCompaction;
 

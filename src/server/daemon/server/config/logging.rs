@@ -1,6 +1,6 @@
 //! Validates the flags of the server log and the audit log.
 
-use kvorum_core::flags::Settings;
+use kvorum_flags::Settings;
 use kvorum_telemetry::logs;
 
 pub(super) fn log_options(settings: &Settings) -> Result<logs::Options, String> {

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use kvorum_core::flags::Note;
+use kvorum_flags::Note;
 
 use super::REQUEST_BYTES_RECOMMENDED;
 

@@ -183,7 +183,7 @@ peer-transport-security:
          --peer-skip-client-san-verification",
     );
     expected.tls.client.allowed = kvorum_tls::AllowedNames::CommonNames(vec!["root".to_owned()]);
-    assert_eq!(Config::from_settings(&flags::from_file(file).unwrap()).unwrap().tls, expected.tls);
+    assert_eq!(Config::from_settings(&kvorum_flags::from_file(file).unwrap()).unwrap().tls, expected.tls);
 }
 
 #[test]

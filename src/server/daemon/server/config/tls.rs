@@ -3,7 +3,8 @@
 use std::net::IpAddr;
 use std::path::PathBuf;
 
-use kvorum_core::flags::{HostUrl, Settings};
+use kvorum_core::host_url::HostUrl;
+use kvorum_flags::Settings;
 use kvorum_tls::{AllowedNames, KeyPairFiles, Protocols};
 
 use super::notes::Advice;

@@ -2,7 +2,8 @@
 
 use std::net::UdpSocket;
 
-use kvorum_core::flags::{HostUrl, Settings};
+use kvorum_core::host_url::HostUrl;
+use kvorum_flags::Settings;
 
 use super::Listen;
 use super::notes::Advice;

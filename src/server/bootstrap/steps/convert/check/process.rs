@@ -9,9 +9,9 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use kvorum_core::flags::{self, Asked, Settings};
 use kvorum_core::text::{self, Text};
 use kvorum_core::yaml;
+use kvorum_flags::{Asked, Settings};
 use kvorum_tls::{Acceptor, AllowedNames, KeyPairFiles, Protocols, ServerOptions, Workers};
 
 use super::{Checked, ConversionVerdict, failed, unknown};
@@ -44,14 +44,14 @@ impl Process {
             .filter_map(|entry| entry.to_str().filter(|entry| entry.starts_with("ETCD_"))?.split_once('='))
             .map(|(name, value)| (name.into(), value.into()))
             .collect();
-        let settings = match flags::read(arguments, variables).map_err(refused)? {
+        let settings = match kvorum_flags::read(arguments, variables).map_err(refused)? {
             Asked::Start(settings) => *settings,
             Asked::StartFromFile(path) => {
                 let path = resolve(&directory, &path);
                 let text = text::read(&path, yaml::FILE_BYTES_MAX)
                     .and_then(Text::strict)
                     .map_err(|error| cannot_read(&path, error))?;
-                flags::from_file(&text).map_err(refused)?
+                kvorum_flags::from_file(&text).map_err(refused)?
             }
             Asked::Help | Asked::Version => {
                 return Err(unknown(format!("{directory:?} is not an etcd server")));

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_client::CredentialHashes;
-use kvorum_core::flags::GoDuration;
+use kvorum_core::duration::GoDuration;
 use kvorum_core::text;
 
 use super::jwt::Jwt;

@@ -193,3 +193,29 @@ impl From<HostUrl> for String {
         url.text
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn urls_are_kept_as_they_were_written() {
+        for (text, host, port) in [
+            ("http://10.0.0.1:2380", "10.0.0.1", 2380),
+            ("HTTP://Host.Example:80", "Host.Example", 80),
+            ("http://[::1]:2380", "::1", 2380),
+        ] {
+            let url = HostUrl::parse(text).expect(text);
+            assert_eq!((url.host(), url.port()), (host, port));
+            assert_eq!(
+                url.as_str().split_once("://").map(|parts| parts.1),
+                text.split_once("://").map(|parts| parts.1)
+            );
+        }
+        for text in ["http://::1:2380", "http://[::1]", "http://a:99999", "http://a:1/", "http://a:1?x", ""] {
+            assert!(HostUrl::parse(text).is_err(), "{text}");
+        }
+        let listed = HostUrl::parse_list("http://b:1, http://a:1,http://b:1").expect("a list");
+        assert_eq!(listed.iter().map(HostUrl::as_str).collect::<Vec<_>>(), ["http://a:1", "http://b:1"]);
+    }
+}

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::number;
+use kvorum_core::number;
 
 /// One gate of etcd 3.7.
 #[derive(Clone, Copy, Debug)]

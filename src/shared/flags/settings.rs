@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use super::duration::GoDuration;
 use super::gates::{GATES, Gate};
 use super::read::Error;
-use super::url::HostUrl;
 use super::value::Value;
 use super::{Effect, find};
+use kvorum_core::duration::GoDuration;
+use kvorum_core::host_url::HostUrl;
 
 /// The value of every flag of the table. Only flags of the table may be asked for.
 #[derive(Clone, Debug, Default)]

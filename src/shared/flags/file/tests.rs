@@ -1,7 +1,7 @@
 //! The rules of etcd's loader, and the forms that only Kvorum accepts.
 
 use super::*;
-use crate::flags::{Asked, read};
+use crate::{Asked, read};
 
 fn load(text: &str) -> Settings {
     from_file(text).unwrap_or_else(|error| panic!("{text}: {error}"))

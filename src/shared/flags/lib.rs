@@ -4,7 +4,6 @@
 //! Pure: nothing here reads a file, the environment or a clock. Server, operator and docs read the table.
 //! What a setting means, and which settings go together, is `server::config`'s matter.
 
-mod duration;
 mod file;
 mod gates;
 mod help;
@@ -14,13 +13,11 @@ mod read;
 mod settings;
 mod table;
 mod tips;
-mod url;
 mod value;
 
 #[cfg(test)]
 mod tests;
 
-pub use duration::GoDuration;
 pub use file::from_file;
 pub use gates::{GATES, Gate};
 pub use help::{help_for, short_help, usage_for};
@@ -28,7 +25,6 @@ pub use markdown::markdown;
 pub use read::{Asked, Error, read, read_beside_file, texts};
 pub use settings::{Note, Settings};
 pub use table::{SECTIONS, all, find};
-pub use url::{HostUrl, Scheme};
 pub use value::{Kind, Value};
 
 /// One flag: what it is called, what it takes, and what it does here.

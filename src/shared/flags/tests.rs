@@ -460,46 +460,6 @@ fn wrong_files() {
 }
 
 #[test]
-fn durations_are_gos() {
-    for (text, nanos, shown) in [
-        ("1h30m", 5_400_000_000_000, "1h30m0s"),
-        ("250ms", 250_000_000, "250ms"),
-        ("1.5s", 1_500_000_000, "1.5s"),
-        ("-2m", -120_000_000_000, "-2m0s"),
-        ("0", 0, "0s"),
-        ("10µs", 10_000, "10µs"),
-        ("1ns", 1, "1ns"),
-    ] {
-        let duration = GoDuration::parse(text).expect(text);
-        assert_eq!((duration.nanos, duration.to_string().as_str()), (nanos, shown), "{text}");
-    }
-    for text in ["", "5", "s", ".s", "1x", "1s ", "1..2s", "9999999999999999999h"] {
-        assert_eq!(GoDuration::parse(text), None, "{text}");
-    }
-}
-
-#[test]
-fn urls_are_kept_as_they_were_written() {
-    for (text, host, port) in [
-        ("http://10.0.0.1:2380", "10.0.0.1", 2380),
-        ("HTTP://Host.Example:80", "Host.Example", 80),
-        ("http://[::1]:2380", "::1", 2380),
-    ] {
-        let url = HostUrl::parse(text).expect(text);
-        assert_eq!((url.host(), url.port()), (host, port));
-        assert_eq!(
-            url.as_str().split_once("://").map(|parts| parts.1),
-            text.split_once("://").map(|parts| parts.1)
-        );
-    }
-    for text in ["http://::1:2380", "http://[::1]", "http://a:99999", "http://a:1/", "http://a:1?x", ""] {
-        assert!(HostUrl::parse(text).is_err(), "{text}");
-    }
-    let listed = HostUrl::parse_list("http://b:1, http://a:1,http://b:1").expect("a list");
-    assert_eq!(listed.iter().map(HostUrl::as_str).collect::<Vec<_>>(), ["http://a:1", "http://b:1"]);
-}
-
-#[test]
 fn help_and_documentation_name_every_flag() {
     let (help, markdown) = (help_for("etcd"), markdown());
     for flag in all() {

@@ -1,6 +1,6 @@
 //! TLS, authentication and HTTP access flags.
 
-use crate::flags::{Flag, Kind, Releases};
+use crate::{Flag, Kind, Releases};
 
 const NO_SELF_CALLS: &str =
     "authenticate the JSON gateway to the client port; Kvorum's gateway runs in process";

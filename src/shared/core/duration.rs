@@ -141,6 +141,25 @@ mod tests {
     use super::*;
 
     #[test]
+    fn durations_are_gos() {
+        for (text, nanos, shown) in [
+            ("1h30m", 5_400_000_000_000, "1h30m0s"),
+            ("250ms", 250_000_000, "250ms"),
+            ("1.5s", 1_500_000_000, "1.5s"),
+            ("-2m", -120_000_000_000, "-2m0s"),
+            ("0", 0, "0s"),
+            ("10µs", 10_000, "10µs"),
+            ("1ns", 1, "1ns"),
+        ] {
+            let duration = GoDuration::parse(text).expect(text);
+            assert_eq!((duration.nanos, duration.to_string().as_str()), (nanos, shown), "{text}");
+        }
+        for text in ["", "5", "s", ".s", "1x", "1s ", "1..2s", "9999999999999999999h"] {
+            assert_eq!(GoDuration::parse(text), None, "{text}");
+        }
+    }
+
+    #[test]
     fn formatting_round_trips() {
         for text in ["0s", "7ns", "1.5µs", "301.443846ms", "-1.5s", "1m30s", "1h0m0s"] {
             assert_eq!(text.parse::<GoDuration>().unwrap().to_string(), text);

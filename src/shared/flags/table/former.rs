@@ -1,6 +1,6 @@
 //! Flags of etcd 3.5 and before that 3.6 dropped, the long-dead ones among them.
 
-use crate::flags::{Flag, Kind, Releases};
+use crate::{Flag, Kind, Releases};
 
 const NO_V2: &str = "the v2 API was removed in etcd 3.6";
 const NO_PROXY: &str = "the v2 proxy was removed in etcd 3.6";

@@ -1,6 +1,6 @@
 //! Metrics, logs and traces.
 
-use crate::flags::{Flag, Releases};
+use crate::{Flag, Releases};
 
 const NO_TRACING: &str = "send spans to a collector; Kvorum does not support distributed tracing yet";
 

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::duration::GoDuration;
 use super::gates;
-use super::url::HostUrl;
-use crate::number::{self, NumberError};
-use crate::units;
+use kvorum_core::duration::GoDuration;
+use kvorum_core::host_url::HostUrl;
+use kvorum_core::number::{self, NumberError};
+use kvorum_core::units;
 
 /// The type of a flag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

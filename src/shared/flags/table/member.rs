@@ -1,6 +1,6 @@
 //! The member itself: its name, its folder, its ports, its timing.
 
-use crate::flags::{Flag, Kind, Releases};
+use crate::{Flag, Kind, Releases};
 
 pub(super) const USAGE: &[Flag] = &[
     Flag::bool("version", "false").help("Print the version and exit."),

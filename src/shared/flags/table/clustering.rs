@@ -1,6 +1,6 @@
 //! Who the members are and how they find each other.
 
-use crate::flags::{Flag, Kind, Releases};
+use crate::{Flag, Kind, Releases};
 
 pub(super) const CLUSTERING: &[Flag] = &[
     Flag::urls("initial-advertise-peer-urls", "http://localhost:2380")

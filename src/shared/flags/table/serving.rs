@@ -1,6 +1,6 @@
 //! Limits of requests, the store, compaction, checks.
 
-use crate::flags::{Flag, Releases};
+use crate::{Flag, Releases};
 
 pub(super) const FEATURES: &[Flag] = &[
     Flag::duration("corrupt-check-time", "0s").releases(Releases::Since36).help(

@@ -6,13 +6,13 @@
 
 use serde_json::Value as Json;
 
-use super::duration::GoDuration;
 use super::leftover::{Leftover, is_leftover};
 use super::read::Error;
 use super::settings::{Note, Settings};
 use super::value::{Kind, Value};
 use super::{Effect, Flag, find};
-use crate::yaml::{self, Map, Node, Scalar};
+use kvorum_core::duration::GoDuration;
+use kvorum_core::yaml::{self, Map, Node, Scalar};
 
 /// etcd treats this value of `initial-cluster` as unset.
 const DEFAULT_INITIAL_CLUSTER: &str = "default=http://localhost:2380";
