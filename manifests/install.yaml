@@ -19,7 +19,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.7.0
+    app.kubernetes.io/version: 0.8.0
 automountServiceAccountToken: true
 
 ---
@@ -30,7 +30,7 @@ metadata:
   annotations:
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
   labels:
-    app.kubernetes.io/version: 0.7.0
+    app.kubernetes.io/version: 0.8.0
   name: kvorumbackups.kvorum.dev
 spec:
   group: kvorum.dev
@@ -1284,7 +1284,7 @@ metadata:
   annotations:
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
   labels:
-    app.kubernetes.io/version: 0.7.0
+    app.kubernetes.io/version: 0.8.0
   name: kvorumbackupschedules.kvorum.dev
 spec:
   group: kvorum.dev
@@ -2981,7 +2981,7 @@ metadata:
   annotations:
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
   labels:
-    app.kubernetes.io/version: 0.7.0
+    app.kubernetes.io/version: 0.8.0
   name: kvorumclusters.kvorum.dev
 spec:
   group: kvorum.dev
@@ -11989,7 +11989,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.7.0
+    app.kubernetes.io/version: 0.8.0
 rules:
   - apiGroups: [kvorum.dev]
     resources: [kvorumclusters]
@@ -12053,7 +12053,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.7.0
+    app.kubernetes.io/version: 0.8.0
 rules:
   - apiGroups: [""]
     resources: [nodes]
@@ -12078,7 +12078,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.7.0
+    app.kubernetes.io/version: 0.8.0
     # Lets a Service Binding controller read status.binding.
     servicebinding.io/controller: "true"
     rbac.authorization.k8s.io/aggregate-to-view: "true"
@@ -12106,7 +12106,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.7.0
+    app.kubernetes.io/version: 0.8.0
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
@@ -12125,7 +12125,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.7.0
+    app.kubernetes.io/version: 0.8.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -12145,7 +12145,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.7.0
+    app.kubernetes.io/version: 0.8.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -12167,7 +12167,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.7.0
+    app.kubernetes.io/version: 0.8.0
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -12184,7 +12184,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.7.0
+    app.kubernetes.io/version: 0.8.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -12205,7 +12205,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.7.0
+    app.kubernetes.io/version: 0.8.0
 spec:
   selector:
     app.kubernetes.io/name: kvorum-operator
@@ -12227,7 +12227,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.7.0
+    app.kubernetes.io/version: 0.8.0
 spec:
   replicas: 1
   selector:
@@ -12241,7 +12241,7 @@ spec:
         app.kubernetes.io/instance: kvorum-operator
         app.kubernetes.io/name: kvorum-operator
         app.kubernetes.io/part-of: kvorum
-        app.kubernetes.io/version: 0.7.0
+        app.kubernetes.io/version: 0.8.0
         # The NetworkPolicies of clusters admit this label.
         kvorum.dev/operator: "true"
     spec:
@@ -12256,13 +12256,13 @@ spec:
           type: RuntimeDefault
       containers:
         - name: operator
-          image: kvorum-operator:0.7.0
+          image: kvorum-operator:0.8.0
           imagePullPolicy: IfNotPresent
           args:
             - run
           env:
             - name: KVORUM_SERVER_IMAGE
-              value: kvorum:0.7.0
+              value: kvorum:0.8.0
             - name: KVORUM_IMAGE_PULL_POLICY
               value: IfNotPresent
             - name: KVORUM_WATCH_NAMESPACES
@@ -12331,7 +12331,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.7.0
+    app.kubernetes.io/version: 0.8.0
   annotations:
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
 spec:
@@ -12445,7 +12445,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.7.0
+    app.kubernetes.io/version: 0.8.0
   annotations:
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
 spec:
@@ -12504,7 +12504,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.7.0
+    app.kubernetes.io/version: 0.8.0
   annotations:
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
 spec:
@@ -12541,7 +12541,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.7.0
+    app.kubernetes.io/version: 0.8.0
   annotations:
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
 spec:
@@ -12632,7 +12632,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.7.0
+    app.kubernetes.io/version: 0.8.0
   annotations:
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
 spec:
@@ -12675,7 +12675,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.7.0
+    app.kubernetes.io/version: 0.8.0
   annotations:
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
 spec:
@@ -12733,7 +12733,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.7.0
+    app.kubernetes.io/version: 0.8.0
   annotations:
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
 spec:
@@ -12776,7 +12776,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.7.0
+    app.kubernetes.io/version: 0.8.0
   annotations:
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
 spec:
@@ -12820,7 +12820,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.7.0
+    app.kubernetes.io/version: 0.8.0
   annotations:
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
 spec:
@@ -12868,7 +12868,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.7.0
+    app.kubernetes.io/version: 0.8.0
   annotations:
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
 spec:
@@ -12912,7 +12912,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.7.0
+    app.kubernetes.io/version: 0.8.0
   annotations:
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
 spec:
@@ -12973,7 +12973,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.7.0
+    app.kubernetes.io/version: 0.8.0
   annotations:
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
 spec:
@@ -13032,7 +13032,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.7.0
+    app.kubernetes.io/version: 0.8.0
   annotations:
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
 spec:
@@ -13090,7 +13090,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.7.0
+    app.kubernetes.io/version: 0.8.0
   annotations:
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
 spec:
@@ -13107,7 +13107,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.7.0
+    app.kubernetes.io/version: 0.8.0
   annotations:
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
 spec:
@@ -13124,7 +13124,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.7.0
+    app.kubernetes.io/version: 0.8.0
   annotations:
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
 spec:
@@ -13141,7 +13141,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.7.0
+    app.kubernetes.io/version: 0.8.0
   annotations:
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
 spec:
@@ -13158,7 +13158,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.7.0
+    app.kubernetes.io/version: 0.8.0
   annotations:
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
 spec:
@@ -13175,7 +13175,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.7.0
+    app.kubernetes.io/version: 0.8.0
   annotations:
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
 spec:
@@ -13195,7 +13195,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.7.0
+    app.kubernetes.io/version: 0.8.0
   annotations:
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
 spec:
@@ -13216,7 +13216,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.7.0
+    app.kubernetes.io/version: 0.8.0
   annotations:
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
 spec:
@@ -13233,7 +13233,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.7.0
+    app.kubernetes.io/version: 0.8.0
   annotations:
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
 spec:
@@ -13253,7 +13253,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.7.0
+    app.kubernetes.io/version: 0.8.0
   annotations:
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
 spec:
@@ -13273,7 +13273,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.7.0
+    app.kubernetes.io/version: 0.8.0
   annotations:
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
 spec:
@@ -13293,7 +13293,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.7.0
+    app.kubernetes.io/version: 0.8.0
   annotations:
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
 spec:
@@ -13313,7 +13313,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.7.0
+    app.kubernetes.io/version: 0.8.0
   annotations:
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
 spec:

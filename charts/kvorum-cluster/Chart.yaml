@@ -2,8 +2,8 @@ apiVersion: v2
 name: kvorum-cluster
 description: One etcd-compatible cluster, run by the Kvorum operator
 type: application
-version: 0.7.0
-appVersion: 0.7.0
+version: 0.8.0
+appVersion: 0.8.0
 kubeVersion: ">=1.31.0-0"
 keywords: [etcd, raft, kvorum]
 annotations:

@@ -17,7 +17,7 @@ spec:
   chart:
     spec:
       chart: kvorum-cluster
-      version: 0.7.0
+      version: 0.8.0
       sourceRef:
         kind: HelmRepository
         name: kvorum

@@ -7,7 +7,7 @@ metadata:
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
     helm.sh/resource-policy: keep
   labels:
-    app.kubernetes.io/version: 0.7.0
+    app.kubernetes.io/version: 0.8.0
   name: kvorumclusters.kvorum.dev
 spec:
   group: kvorum.dev

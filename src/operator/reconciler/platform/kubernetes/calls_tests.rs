@@ -373,7 +373,7 @@ fn an_old_member_without_spec_image_returns_with_the_image_of_its_peers() {
     let peer =
         api.found.pods.get_mut(&member(0)).and_then(|pod| pod.spec.as_mut()).expect("the fixture has it");
     peer.containers[0].image = Some("kvorum:0.4.0".to_owned());
-    api.found.cluster.spec.image = Some("kvorum:0.7.0".to_owned());
+    api.found.cluster.spec.image = Some("kvorum:0.8.0".to_owned());
     let pending_change =
         json!({ "field": "spec.image", "wanted": "", "members": ["db-0"], "because": "too old" });
     let status = json!({ "clusterId": "c1", "featureLevel": 3, "pendingChanges": [pending_change] });
