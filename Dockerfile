@@ -1,7 +1,7 @@
 # Builds the images with a container engine:
 #   docker build --target kvorum -t kvorum:0.8.0 .
 #   docker build --target kvorum-operator -t kvorum-operator:0.8.0 .
-#   docker build --target etcd -t etcd:3.7.3-kvorum.0.8.0 .
+#   docker build --target etcd -t etcd:3.7.5-kvorum.0.8.0 .
 # `make images` builds the same without one.
 
 FROM rust:1.95-bookworm AS build

@@ -35,7 +35,7 @@ tools: ## install the programs that `make test-slow` and `cargo test` use, such 
 timings: tools ## benchmark elections, failovers and stops against their limits, on an idle machine; SERVER=path
 	KVORUM_TIMED=1 $(if $(SERVER),KVORUM_TEST_SERVER=$(abspath $(SERVER)) )JOBS=1 $(call run-tests,timings) --test it
 
-test-differential: tools ## compare Kvorum with etcd 3.7.3 on random requests from a new seed
+test-differential: tools ## compare Kvorum with etcd 3.7.5 on random requests from a new seed
 	KVORUM_SEED=new KVORUM_DIFFERENTIAL_SECONDS=300 $(LONG_TESTS) --test differential
 
 soak: ## run all features together under random faults for 15 minutes; DURATION=seconds, SEED=n, UPGRADE=0.6

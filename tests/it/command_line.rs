@@ -106,7 +106,7 @@ fn version_is_told_in_the_four_lines_that_scripts_read() {
             assert_eq!(code, Some(0));
             let (code, ours) = call(ctx, &ctx.server, &[flag], &[]).await;
             assert_eq!(code, Some(0), "{ours}");
-            assert_eq!(ours.lines().next(), Some("etcd Version: 3.7.3"));
+            assert_eq!(ours.lines().next(), Some("etcd Version: 3.7.5"));
             assert_eq!(ours.lines().next(), theirs.lines().next());
             let names = |text: &str| -> Vec<String> {
                 text.lines()

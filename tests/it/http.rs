@@ -40,7 +40,7 @@ fn probes_version_and_metrics_answer_as_etcd_answers() {
         until("the cluster version to be decided", WAIT_TIMEOUT, async || {
             let version: Value =
                 serde_json::from_slice(&get("/version").await.body).expect("/version is JSON");
-            assert_eq!(version["etcdserver"], "3.7.3");
+            assert_eq!(version["etcdserver"], "3.7.5");
             holds(version["etcdcluster"] == "3.7.0", &version)
         })
         .await;
@@ -49,7 +49,7 @@ fn probes_version_and_metrics_answer_as_etcd_answers() {
         for line in [
             "etcd_server_has_leader 1",
             "etcd_server_is_leader 1",
-            "etcd_server_version{server_version=\"3.7.3\"} 1",
+            "etcd_server_version{server_version=\"3.7.5\"} 1",
             "etcd_debugging_mvcc_keys_total 1",
         ] {
             assert!(metrics.lines().any(|one| one == line), "{line:?} is not among the metrics");

@@ -91,7 +91,7 @@ impl FromStr for ClusterId {
 }
 
 /// The version that clients are told and that they gate features on (docs/start/compatibility.md).
-pub const ETCD_VERSION: &str = "3.7.3";
+pub const ETCD_VERSION: &str = "3.7.5";
 
 /// The version that all members of a cluster of ours speak.
 pub const CLUSTER_VERSION: &str = "3.7.0";

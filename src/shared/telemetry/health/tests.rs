@@ -83,7 +83,7 @@ async fn a_healthy_voter() {
             (
                 "/version",
                 200,
-                r#"{"etcdserver":"3.7.3","etcdcluster":"3.7.0","storage":"3.7.0","kvorum":"0.8.0"}"#,
+                r#"{"etcdserver":"3.7.5","etcdcluster":"3.7.0","storage":"3.7.0","kvorum":"0.8.0"}"#,
             ),
         ],
     )
@@ -147,7 +147,7 @@ async fn a_learner_is_not_ready() {
             (
                 "/version",
                 200,
-                r#"{"etcdserver":"3.7.3","etcdcluster":"not_decided","storage":"unknown","kvorum":"0.8.0"}"#,
+                r#"{"etcdserver":"3.7.5","etcdcluster":"not_decided","storage":"unknown","kvorum":"0.8.0"}"#,
             ),
         ],
     )

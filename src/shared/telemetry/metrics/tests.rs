@@ -20,7 +20,7 @@ fn families_have_etcds_names_types_and_buckets() {
         "# TYPE etcd_debugging_server_lease_expired_total counter",
         "# TYPE etcd_debugging_auth_revision gauge",
         "etcd_debugging_lease_ttl_total_bucket{le=\"8388608\"} 0",
-        "etcd_server_version{server_version=\"3.7.3\"} 1",
+        "etcd_server_version{server_version=\"3.7.5\"} 1",
         "kvorum_build_info{version=\"0.8.0\"} 1",
     ] {
         assert!(lines.iter().any(|line| line == expected), "{expected} is missing");

@@ -284,7 +284,7 @@ fn help_version_and_mistakes_have_their_exit_codes() {
     assert_eq!((code("--help"), code("--version"), code("--bogus"), code("stray")), (0, 0, 2, 1));
     let version = load("--version").expect_err("a version").to_string();
     let first = version.lines().next();
-    assert_eq!(first, Some("etcd Version: 3.7.3"));
+    assert_eq!(first, Some("etcd Version: 3.7.5"));
     assert!(load("--bogus").expect_err("a mistake").report().contains("kvorum [flags]"));
 }
 
