@@ -3,7 +3,7 @@
 //!
 //! A story is a list of command lines. It is told again and again, each time to a cluster that starts anew at
 //! the same addresses, so that identities and revisions are the same: to real etcd and to our server, by
-//! etcdctl 3.7.3, by etcdctl 3.5, and by ours under the name `etcdctl`. Lines that only read are told by two
+//! etcdctl 3.7.5, by etcdctl 3.5, and by ours under the name `etcdctl`. Lines that only read are told by two
 //! tools, in both orders, to the same server as well. Standard output, standard error and exit code must be
 //! equal; times, terms, and identities of members that are added, differ by nature and are masked.
 

@@ -46,8 +46,8 @@
 #   install.sh kvorum-0.6   the programs of Kvorum 0.6, for the upgrade tests
 #   install.sh kvorum-0.6-optimized   the same with the release profile, for benchmarks
 #
-# KVORUM_KUBE_VERSION selects Kubernetes: 1.31 or 1.34 from conda-forge, or 1.37, which is compiled. The default is
-# 1.34, or 1.37 if this machine cannot get it. The tests use the version that was installed last.
+# KVORUM_KUBE_VERSION selects Kubernetes: 1.31 or 1.34 from conda-forge, or 1.38, which is compiled. The default is
+# 1.34, or 1.38 if this machine cannot get it. The tests use the version that was installed last.
 #
 # The last line of output is the directory that holds the programs. Each directory
 # beside this script is one part, built by its build.sh. A part is rebuilt only
@@ -172,13 +172,13 @@ install_parts() {
 install_kubernetes() {
   case ${KVORUM_KUBE_VERSION:-} in
     1.31 | 1.34) install_parts "kube-$KVORUM_KUBE_VERSION" ;;
-    1.37) install_parts kube "$@" ;;
+    1.38) install_parts kube "$@" ;;
     "")
       (install_parts kube-1.34) && return
-      say "Kubernetes 1.34 is not available on this machine; using 1.37, which is compiled"
+      say "Kubernetes 1.34 is not available on this machine; using 1.38, which is compiled"
       install_parts kube "$@"
       ;;
-    *) fail "KVORUM_KUBE_VERSION is '$KVORUM_KUBE_VERSION': use 1.31, 1.34 or 1.37" ;;
+    *) fail "KVORUM_KUBE_VERSION is '$KVORUM_KUBE_VERSION': use 1.31, 1.34 or 1.38" ;;
   esac
 }
 

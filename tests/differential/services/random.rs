@@ -184,7 +184,7 @@ impl Requests {
             }
             Request::RequestRange(range) => {
                 range.sort_target = 0;
-                // etcd 3.7.3 omits the lease in a keys-only range. That is a regression, and Kvorum follows 3.6.
+                // etcd 3.7.5 omits the lease in a keys-only range. That is a regression, and Kvorum follows 3.6.
                 range.keys_only = false;
                 avoid_empty_range(&range.key, &mut range.range_end);
             }

@@ -6,7 +6,7 @@
 #   SERVER  path of kvorum, or of etcd to check the harness
 #   TEST    a suite (apiserver, common, e2e, integration, kubernetes, robustness), a test (TestKVPut, etcd3.TestCreate,
 #           EtcdPut-Kill-3), a pattern ('TestCurlV3Lease*') or a subtest (TestKVPut/NoTLS). A prefix such as e2e/
-#           limits it to one suite. The default is all of tests.txt, which lists the tests that etcd 3.7.3 passes.
+#           limits it to one suite. The default is all of tests.txt, which lists the tests that etcd 3.7.5 passes.
 #   -j      number of tests to run at a time (default: twice the number of CPUs)
 #   -t      timeout of each test (default: 600, or 30 for a known failure)
 #   -o      directory for the logs, one per test (default: target/conformance)

@@ -4,6 +4,8 @@
 # so that the two share their compiled packages.
 set -euo pipefail
 cd "$(dirname "$0")"
+# Kubernetes needs a newer Go than the other tools. The go command downloads it as a module.
+export GOTOOLCHAIN=go1.27.5
 
 output=$1/apiserver-tests
 

@@ -2,6 +2,8 @@
 # Builds the programs of Kubernetes into the folder $1: one binary, six names.
 set -euo pipefail
 cd "$(dirname "$0")"
+# Kubernetes needs a newer Go than the other tools. The go command downloads it as a module.
+export GOTOOLCHAIN=go1.27.5
 
 version=$(go list -m -f '{{.Version}}' k8s.io/kubernetes)
 IFS=. read -r major minor _ <<<"${version#v}"
