@@ -159,3 +159,48 @@ fn a_password_with_a_byte_order_mark_opens_a_user_with_or_without_it() {
         assert_contains(&get("marked", "secret\n").await.err, &["invalid user ID or password"]);
     });
 }
+
+#[test]
+fn a_new_password_is_its_whole_line_except_under_the_name_etcdctl() {
+    kvorum_test(LIMIT, async |ctx| {
+        let cluster = Cluster::start_new(ctx, ClusterConfig { members: 1, ..ClusterConfig::default() }).await;
+        let url = &cluster.members[0].client_url;
+        let ctl = Tool::kvorumctl();
+        let directory = ctx.cluster_dir();
+        let etcdctl = Tool::ours(&directory.path);
+        for line in ["user add root:secret", "user add changed:old", "user add asked:old", "user add old:old"]
+        {
+            ctl.output(line, url).await;
+        }
+        let phrase = " red  kettle\tunder bridges \r\n";
+        let marked = format!("\u{feff}{phrase}");
+        // Each row has a command, its input, and whether it keeps only the first word.
+        let cases = [
+            (&ctl, "user add added --interactive=false", phrase, false),
+            (&ctl, "user add marked --interactive=false", marked.as_str(), false),
+            (&ctl, "user passwd changed --interactive=false", phrase, false),
+            (&ctl, "user add prompted", phrase, false),
+            (&ctl, "user passwd asked", phrase, false),
+            (&etcdctl, "user add confirmed", phrase, false),
+            (&etcdctl, "user add word --interactive=false", " kettle \r\n", false),
+            (&etcdctl, "user add cut --interactive=false", phrase, true),
+            (&etcdctl, "user passwd old --interactive=false", phrase, true),
+        ];
+        for (tool, line, input, is_cut) in cases {
+            let run = tool.run(&Step::line(line).stdin(&input.repeat(2)), Some(url)).await;
+            assert_eq!((run.code, run.err.contains("first word")), (Some(0), is_cut), "{line}: {}", run.err);
+            assert!(!run.err.contains("kettle"), "{line}: {}", run.err);
+        }
+        for line in ["user grant-role root root", "auth enable"] {
+            ctl.output(line, url).await;
+        }
+        for (_, line, input, is_cut) in cases {
+            let user = line.split(' ').nth(2).unwrap();
+            let logs_in = async |password: &str| {
+                let step = Step::line(&format!("user get {user} --command-timeout=60s --user {user}"));
+                ctl.run(&step.stdin(password), Some(url)).await.code == Some(0)
+            };
+            assert_eq!((logs_in(input).await, logs_in("red\n").await), (!is_cut, is_cut), "{line}");
+        }
+    });
+}

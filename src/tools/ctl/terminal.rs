@@ -14,14 +14,18 @@ use crate::{print, waiting};
 /// Asks for a password without echo. If standard input is not a terminal, reads one line from it.
 pub(super) fn ask_password(prompt: &str) -> Result<String, Failure> {
     let _pause = waiting::pause();
-    let password = if std::io::stdin().is_terminal() {
-        rpassword::prompt_password(prompt)
-            .map_err(|error| Failure::failed(format!("failed to ask password: {error}")))?
-    } else {
+    if !std::io::stdin().is_terminal() {
         print(format!("{prompt}\n"))?;
-        read_line()?
-    };
+        return read_password();
+    }
+    let password = rpassword::prompt_password(prompt)
+        .map_err(|error| Failure::failed(format!("failed to ask password: {error}")))?;
     Ok(password.trim().to_owned())
+}
+
+/// Reads a line without the white space around it. A new password and a login must read the same file alike.
+pub(super) fn read_password() -> Result<String, Failure> {
+    Ok(read_line()?.trim().to_owned())
 }
 
 /// Reads a line without its line break. A UTF-8 byte order mark stays, because it may be part of a stored password.

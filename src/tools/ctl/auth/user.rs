@@ -4,7 +4,11 @@ use kvorum_core::text::BYTE_ORDER_MARK;
 use kvorum_proto::{authpb, etcdserverpb as pb};
 
 use crate::fail::Failure;
-use crate::{Session, print, terminal};
+use crate::globals::log_line;
+use crate::{Session, print, say, terminal};
+
+const DROPPED_WORDS: &str = "the password is only the first word of the line, as in etcdctl; to keep the whole line, \
+    set the password with kvorumctl";
 
 pub(crate) async fn add(mut session: Session) -> Result<(), Failure> {
     let [user] = session.text_args("user add command requires user name as its argument")?;
@@ -79,15 +83,15 @@ pub(crate) async fn revoke_role(mut session: Session) -> Result<(), Failure> {
 
 fn read_new_password(session: &Session, user: &str) -> Result<String, Failure> {
     // etcdctl makes a byte order mark part of the password, which the user then cannot type.
-    let drop_mark = |line: String| {
-        if session.is_etcdctl() { line } else { line.trim_start_matches(BYTE_ORDER_MARK).trim().to_owned() }
+    let drop_mark = |line: &str| match line.strip_prefix(BYTE_ORDER_MARK) {
+        Some(rest) if !session.is_etcdctl() => rest.to_owned(),
+        _ => line.to_owned(),
     };
     if !session.flags.bool("interactive") {
-        let line = drop_mark(terminal::read_line()?);
-        // etcdctl also stops at the first space.
-        return Ok(line.split_whitespace().next().unwrap_or_default().to_owned());
+        let line = terminal::read_password()?;
+        return Ok(if session.is_etcdctl() { take_first_word(&line) } else { drop_mark(&line) });
     }
-    let ask = |prompt: &str| terminal::ask_password(prompt).map(drop_mark);
+    let ask = |prompt: &str| terminal::ask_password(prompt).map(|line| drop_mark(&line));
     let password = ask(&format!("Password of {user}: "))?;
     if password.is_empty() {
         return Err(Failure::bad_args("empty password"));
@@ -96,4 +100,14 @@ fn read_new_password(session: &Session, user: &str) -> Result<String, Failure> {
         return Err(Failure::bad_args("given passwords are different"));
     }
     Ok(password)
+}
+
+/// Returns what etcdctl takes of a line, and warns if that is not all of it.
+fn take_first_word(line: &str) -> String {
+    let mut words = line.split_whitespace();
+    let first = words.next().unwrap_or_default();
+    if words.next().is_some() {
+        say(&log_line("warn", DROPPED_WORDS, &[]));
+    }
+    first.to_owned()
 }
