@@ -1,0 +1,107 @@
+//! The commands that work on snapshot files and data directories. Only these use the server's crates.
+
+pub(crate) mod convert;
+pub(crate) mod etcdutl;
+mod recover;
+mod snapshot;
+mod stopped;
+
+use clap::Arg;
+
+use crate::base::command::{Command, command, group, online};
+use crate::base::flags::{go_duration, list, path, switch, text, uint};
+use crate::etcdctl::hash_revision;
+
+/// Returns `snapshot` and `hashkv`, which have the flags of etcdctl and etcdutl.
+pub(crate) fn snapshot_commands() -> Vec<Command> {
+    vec![
+        group("snapshot", "Saves, inspects and restores snapshots", snapshots()),
+        command("hashkv <FILE|DIR>", "Prints the key-value hash of a snapshot", snapshot::hash_kv)
+            .flags([hash_revision()])
+            .flags(data_dir_flags())
+            .flags([file_lock_timeout()])
+            .own(),
+    ]
+}
+
+const IGNORED: &str = "Ignored; accepted for compatibility with etcdutl";
+
+fn file_lock_timeout() -> Arg {
+    go_duration("timeout", 10, IGNORED).hide_default_value(true)
+}
+
+/// For the commands that can read a stopped member's data directory.
+fn data_dir_flags() -> [Arg; 2] {
+    [
+        path("wal-dir", "", "With a data directory: the server's --wal-dir, if it has one"),
+        switch("include-uncommitted", "With a data directory: also apply entries not known to be committed"),
+    ]
+}
+
+fn snapshots() -> Vec<Command> {
+    vec![
+        online("save <FILE>", "Saves a snapshot of one endpoint and verifies its checksum", snapshot::save)
+            .flags([path(
+                "data-dir",
+                "",
+                "Read this data directory of a stopped member instead of an endpoint",
+            )])
+            .flags(data_dir_flags()),
+        command("status <FILE|DIR>", "Prints the status of a snapshot or a stopped member", snapshot::status)
+            .flags(data_dir_flags())
+            .flags([file_lock_timeout()])
+            .details("Columns: hash, revision, total keys, total size, storage version."),
+        command("restore <FILE>", "Creates a data directory from a snapshot", snapshot::restore).flags([
+            text("name", "default", "Name of the member"),
+            path("data-dir", "", "Data directory to create (default: NAME.etcd)"),
+            path("wal-dir", "", "WAL directory to create (default: inside the data directory)"),
+            text("initial-cluster", "default=http://localhost:2380", "All members, NAME=PEER_URL,..."),
+            text("initial-cluster-token", "etcd-cluster", "Token that makes the new cluster ID unique"),
+            text("initial-advertise-peer-urls", "http://localhost:2380", "Peer URLs of the member"),
+            switch("skip-hash-check", "Accept a file without a checksum, such as etcd's member/snap/db"),
+            uint("bump-revision", 0, "Amount to add to the revision; needs --mark-compacted"),
+            switch("mark-compacted", "Compact up to the new revision; needs --bump-revision"),
+            uint("initial-memory-map-size", 0, IGNORED),
+            file_lock_timeout(),
+        ]),
+    ]
+}
+
+pub(crate) fn recover() -> Command {
+    let subcommands = [
+        command(
+            "inspect <DIR[=WAL_DIR]>...",
+            "Shows the log position of each data directory",
+            recover::inspect,
+        )
+        .details("It verifies every value, and exits with 1 if a directory is damaged."),
+        command(
+            "plan <DIR[=WAL_DIR]>...",
+            "Shows the recovery source and what would be discarded",
+            recover::make_plan,
+        )
+        .flags([
+            list("lost", "", "Hexadecimal IDs of members that are permanently lost"),
+            path("source", "", "Data directory to recover from (default: chosen automatically)"),
+            switch(
+                "confirm-current",
+                "Accept an intact majority: these directories are the latest, and all others are stopped",
+            ),
+        ]),
+        command(
+            "apply --plan=<PLAN> <DIR[=WAL_DIR]>...",
+            "Rebuilds a single-member cluster from the source directory",
+            recover::apply,
+        )
+        .flags([
+            list("lost", "", "Same value as for `recover plan`"),
+            path("source", "", "Same value as for `recover plan`"),
+            switch("confirm-current", "Same value as for `recover plan`"),
+            text("plan", "", "ID of the plan to apply"),
+            switch("no-copy", "Do not back up the source directory first"),
+        ])
+        .exact(),
+    ];
+    group("recover", "Recovers a cluster after quorum loss", subcommands)
+        .details("Disaster recovery works offline, on the surviving data directories.")
+}
