@@ -26,7 +26,7 @@ use self::base::text::{lossy, shell_word};
 pub use self::base::{help, screen, time, waiting};
 pub use self::kvorum::bench;
 pub use self::kvorum::status::summary::State as StatusState;
-pub use self::kvorum::undo::commands::past_flags;
+pub use self::kvorum::undo::past_flags;
 use self::offline::etcdutl;
 use self::tree::Invocation;
 pub use self::tree::command_tree;

@@ -20,8 +20,8 @@ use crate::base::stderr::say;
 use crate::base::stdout::print;
 use crate::base::text::lossy;
 use crate::etcdctl;
-use crate::kvorum::{self, backup, migrate, tenant, undo};
-use crate::offline::{self, convert, etcdutl};
+use crate::kvorum::{backup, bench, discovery, migrate, status, tenant, top, undo};
+use crate::offline::{self, convert, etcdutl, recover};
 
 fn root(program: &'static str) -> Command {
     let sections = [
@@ -42,18 +42,18 @@ fn root(program: &'static str) -> Command {
 /// Returns the commands that etcdctl does not have.
 fn own_commands() -> Vec<Command> {
     vec![
-        backup::commands::command().hidden(undo::commands::serve()).hidden(undo::commands::relay()),
-        undo::commands::history(),
-        undo::commands::diff(),
-        undo::commands::undo(),
-        migrate::commands::command(),
+        backup::command().hidden(undo::socket::serve_command()).hidden(undo::socket::relay_command()),
+        undo::history::command(),
+        undo::diff::command(),
+        undo::run::command(),
+        migrate::command(),
         convert::command(),
-        kvorum::status(),
-        kvorum::top(),
-        tenant::commands::command(),
-        offline::recover(),
-        kvorum::discovery(),
-        kvorum::bench(),
+        status::command(),
+        top::command(),
+        tenant::command(),
+        recover::command(),
+        discovery::command(),
+        bench::command(),
     ]
 }
 

@@ -1,9 +1,10 @@
 //! The definition of a command: its usage, help, flags and handler.
 
-use clap::Arg;
+use clap::{Arg, Args};
 use futures::future::LocalBoxFuture;
 
 use crate::base::fail::Failure;
+use crate::base::options::flags_of;
 use crate::base::runtime::block_on;
 use crate::base::session::Session;
 use crate::base::{diagnosis, flags};
@@ -66,6 +67,34 @@ pub(crate) fn online(
     run: impl AsyncFn(Session) -> Result<(), Failure> + 'static,
 ) -> Command {
     command(usage, about, move |session| run_online(session, &|session| Box::pin(run(session))))
+}
+
+/// Like [`command`], with a flag for each field of the options that `run` takes.
+pub(crate) fn command_with<T: Args + 'static>(
+    usage: &'static str,
+    about: &'static str,
+    run: impl Fn(Session, T) -> Result<(), Failure> + 'static,
+) -> Command {
+    let handler = move |session: Session| {
+        let options = session.options();
+        run(session, options)
+    };
+    command(usage, about, handler).flags(flags_of::<T>())
+}
+
+/// Like [`online`], with a flag for each field of the options that `run` takes.
+pub(crate) fn online_with<T: Args + 'static>(
+    usage: &'static str,
+    about: &'static str,
+    run: impl AsyncFn(Session, T) -> Result<(), Failure> + 'static,
+) -> Command {
+    let handler = move |session| {
+        run_online(session, &|session| {
+            let options = session.options();
+            Box::pin(run(session, options))
+        })
+    };
+    command(usage, about, handler).flags(flags_of::<T>())
 }
 
 /// Takes a boxed future, so that the runtime and the diagnosis are compiled once for all commands.

@@ -33,20 +33,30 @@ enum Syntax {
     Kvorum,
 }
 
+impl Syntax {
+    /// A negative duration becomes zero.
+    fn parse(self, text: &str) -> Result<Duration, String> {
+        let nanos = match self {
+            Syntax::Go => text.parse::<GoDuration>()?.nanos,
+            Syntax::Kvorum => units::parse_duration(text)?.nanos,
+        };
+        Ok(Duration::from_nanos(u64::try_from(nanos).unwrap_or_default()))
+    }
+}
+
+/// Parses the value of one of Kvorum's own duration flags.
+pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
+    Syntax::Kvorum.parse(text)
+}
+
 impl Value {
-    /// Parses `text` as a value of the same type. A negative duration becomes zero.
+    /// Parses `text` as a value of the same type.
     fn parse_like(&self, text: &str) -> Result<Value, String> {
         Ok(match self {
             Value::Bool(_) => Value::Bool(crate::base::text::parse_bool(text)?),
             Value::Int(_) => Value::Int(crate::base::text::parse_int(text, 0)?),
             Value::Uint(_) => Value::Uint(crate::base::text::parse_uint(text, 0)?),
-            Value::Duration(_, syntax) => {
-                let nanos = match syntax {
-                    Syntax::Go => text.parse::<GoDuration>()?.nanos,
-                    Syntax::Kvorum => units::parse_duration(text)?.nanos,
-                };
-                Value::Duration(Duration::from_nanos(u64::try_from(nanos).unwrap_or_default()), *syntax)
-            }
+            Value::Duration(_, syntax) => Value::Duration(syntax.parse(text)?, *syntax),
             Value::Text(_) => Value::Text(text.to_owned()),
             Value::List(_) => Value::List(split_list(text)),
         })
@@ -90,11 +100,11 @@ fn split_list(text: &str) -> Vec<String> {
     items
 }
 
-fn flag(name: &'static str, value_name: &'static str, default: Value, help: &'static str) -> Arg {
+fn flag(name: &str, value_name: &'static str, default: Value, help: &str) -> Arg {
     let default_text = default.to_string();
-    Arg::new(name)
-        .long(name)
-        .help(help)
+    Arg::new(name.to_owned())
+        .long(name.to_owned())
+        .help(help.to_owned())
         .value_name(value_name)
         .action(ArgAction::Append)
         .allow_hyphen_values(true)
@@ -103,7 +113,7 @@ fn flag(name: &'static str, value_name: &'static str, default: Value, help: &'st
         .value_parser(move |text: &str| default.parse_like(text))
 }
 
-pub(crate) fn boolean(name: &'static str, default: bool, help: &'static str) -> Arg {
+pub(crate) fn boolean(name: &str, default: bool, help: &str) -> Arg {
     flag(name, "BOOL", Value::Bool(default), help)
         .num_args(0..=1)
         .require_equals(true)
@@ -115,21 +125,16 @@ pub(crate) fn is_boolean(flag: &Arg) -> bool {
 }
 
 /// Defines a boolean flag that is off by default.
-pub(crate) fn switch(name: &'static str, help: &'static str) -> Arg {
+pub(crate) fn switch(name: &str, help: &str) -> Arg {
     boolean(name, false, help)
 }
 
-pub(crate) fn yes(help: &'static str) -> Arg {
+pub(crate) fn yes(help: &str) -> Arg {
     switch("yes", help).short('y')
 }
 
-/// Defines `--accept` for a backup command. `help` lists the command's names.
-pub(crate) fn accept(help: &'static str) -> Arg {
-    list("accept", "", help).value_name("NAMES")
-}
-
 /// Defines a number of bytes that may have a unit, as in `4Ki`.
-pub(crate) fn size(name: &'static str, default: i64, help: &'static str) -> Arg {
+pub(crate) fn size(name: &str, default: i64, help: &str) -> Arg {
     let parse = |text: &str| match text.ends_with(char::is_alphabetic) && !text.contains(['x', 'X']) {
         true => units::parse_bytes(text)
             .and_then(|bytes| i64::try_from(bytes).ok())
@@ -140,45 +145,45 @@ pub(crate) fn size(name: &'static str, default: i64, help: &'static str) -> Arg 
     int(name, default, help).value_name("SIZE").value_parser(parse)
 }
 
-pub(crate) fn int(name: &'static str, default: i64, help: &'static str) -> Arg {
+pub(crate) fn int(name: &str, default: i64, help: &str) -> Arg {
     flag(name, "INT", Value::Int(default), help)
 }
 
 /// Defines an integer in which leading zeros do not mean octal, because the names of segments pad revisions with them.
-pub(crate) fn revision(name: &'static str, help: &'static str) -> Arg {
+pub(crate) fn revision(name: &str, help: &str) -> Arg {
     let parse = |text: &str| text.parse().or_else(|_| crate::base::text::parse_int(text, 0)).map(Value::Int);
     int(name, 0, help).value_parser(parse)
 }
 
-pub(crate) fn uint(name: &'static str, default: u64, help: &'static str) -> Arg {
+pub(crate) fn uint(name: &str, default: u64, help: &str) -> Arg {
     flag(name, "UINT", Value::Uint(default), help)
 }
 
-pub(crate) fn duration(name: &'static str, default_seconds: u64, help: &'static str) -> Arg {
-    flag(name, "DURATION", Value::Duration(Duration::from_secs(default_seconds), Syntax::Kvorum), help)
+pub(crate) fn duration(name: &str, default: Duration, help: &str) -> Arg {
+    flag(name, "DURATION", Value::Duration(default, Syntax::Kvorum), help)
 }
 
 /// Defines a duration flag of etcdctl or etcdutl, which has no days.
-pub(crate) fn go_duration(name: &'static str, default_seconds: u64, help: &'static str) -> Arg {
+pub(crate) fn go_duration(name: &str, default_seconds: u64, help: &str) -> Arg {
     flag(name, "DURATION", Value::Duration(Duration::from_secs(default_seconds), Syntax::Go), help)
 }
 
-pub(crate) fn text(name: &'static str, default: &str, help: &'static str) -> Arg {
+pub(crate) fn text(name: &str, default: &str, help: &str) -> Arg {
     flag(name, "STRING", Value::Text(default.to_owned()), help)
 }
 
-pub(crate) fn path(name: &'static str, default: &str, help: &'static str) -> Arg {
+pub(crate) fn path(name: &str, default: &str, help: &str) -> Arg {
     text(name, default, help).value_name("PATH").value_hint(clap::ValueHint::AnyPath)
 }
 
-pub(crate) fn list(name: &'static str, default: &str, help: &'static str) -> Arg {
+pub(crate) fn list(name: &str, default: &str, help: &str) -> Arg {
     flag(name, "LIST", Value::List(split_list(default)), help)
 }
 
 /// Defines a flag with one value per occurrence. Unlike a [`list`], it keeps commas and empty values.
-pub(crate) fn repeated(name: &'static str, value_name: &'static str, help: &'static str) -> Arg {
+pub(crate) fn repeated(name: &str, help: &str) -> Arg {
     let parse = |text: &str| Ok::<_, String>(Value::List(vec![text.to_owned()]));
-    list(name, "", help).value_name(value_name).value_parser(parse)
+    list(name, "", help).value_parser(parse)
 }
 
 /// Accepts any number of arguments. Each command counts them itself, to return etcdctl's error and exit code.
@@ -288,10 +293,6 @@ impl Flags {
     pub(crate) fn list(&self, name: &str) -> &[String] {
         let Some(Value::List(values)) = self.values.get(name) else { undefined(name) };
         values
-    }
-
-    pub(crate) fn repeated(&self, name: &str) -> &[String] {
-        if self.changed(name) { self.list(name) } else { &[] }
     }
 
     /// Returns the values with which the flag can be given again, one for each occurrence.

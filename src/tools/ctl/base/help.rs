@@ -37,7 +37,13 @@ impl Guide {
             page.push_str(&format!("  {comment}\n{}\n\n", wrap_command(program, line, width)));
         }
         let sections = self.render_sections(&command, path, width);
-        let arguments = if sections.is_empty() { "{all-args}" } else { "Options:\n{options}" };
+        // Only `{all-args}` shows the headings of flags, and it would repeat the subcommands.
+        let has_headings = command.get_arguments().any(|arg| arg.get_help_heading().is_some());
+        let (command, arguments) = match (sections.is_empty(), has_headings) {
+            (true, _) => (command, "{all-args}"),
+            (false, true) => (command.mut_subcommands(|subcommand| subcommand.hide(true)), "{all-args}"),
+            (false, false) => (command, "Options:\n{options}"),
+        };
         command.help_template(format!("{page}{sections}{arguments}{{after-help}}"))
     }
 

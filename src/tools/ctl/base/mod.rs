@@ -10,6 +10,7 @@ pub(crate) mod globals;
 pub mod help;
 pub(crate) mod interrupt;
 pub(crate) mod keys;
+pub(crate) mod options;
 pub(crate) mod print;
 pub(crate) mod runtime;
 pub mod screen;

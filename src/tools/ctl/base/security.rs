@@ -1,10 +1,10 @@
 //! Reads the TLS and authentication flags.
 
-use clap::Arg;
 use kvorum_client::{Credential, Identity, Tls, User};
 
 use crate::base::fail::Failure;
-use crate::base::flags::{Flags, boolean, path, text};
+use crate::base::flags::Flags;
+use crate::base::options::{Setting, Tracked, non_empty};
 use crate::base::terminal;
 
 #[derive(Clone)]
@@ -38,7 +38,8 @@ impl Security {
             by_default: server_name.is_some(),
             ..Tls::default()
         };
-        let tls = read_tls(flags, "", base)?;
+        let files = ["cacert", "cert", "key"].map(|name| flags.non_empty(name));
+        let tls = read_tls(files, flags.bool("insecure-transport"), "", base)?;
         let credentials = match (flags.non_empty("credential-file"), flags.non_empty("auth-jwt-token")) {
             (Some(path), _) => read_service_credential(flags, path)?,
             (None, Some(token)) => Credentials::Token(token.to_owned()),
@@ -46,42 +47,72 @@ impl Security {
         };
         Ok(Security { tls, server_name: server_name.map(str::to_owned), credentials })
     }
+}
 
-    /// Reads the `--dest-` flags of `make-mirror` and `undo`. The destination inherits nothing from the source.
-    pub(crate) fn read_destination(flags: &Flags) -> Result<Security, Failure> {
+/// The `--dest-` flags of `make-mirror` and `undo`. The destination inherits nothing from the source.
+#[derive(clap::Args)]
+pub(crate) struct Destination {
+    /// Like --cacert, for the destination
+    #[arg(long, value_name = "PATH")]
+    dest_cacert: Option<String>,
+    /// Like --cert, for the destination
+    #[arg(long, value_name = "PATH")]
+    dest_cert: Option<String>,
+    /// Like --key, for the destination
+    #[arg(long, value_name = "PATH")]
+    dest_key: Option<String>,
+    /// Like --insecure-transport, for the destination
+    #[arg(long, default_value = "true", value_parser = Tracked(str::parse::<bool>))]
+    dest_insecure_transport: Setting<bool>,
+    /// Like --user, for the destination
+    #[arg(long)]
+    dest_user: Option<String>,
+    /// Like --password, for the destination
+    #[arg(long)]
+    dest_password: Option<String>,
+}
+
+impl Destination {
+    pub(crate) fn read(&self) -> Result<Security, Failure> {
+        let files = [&self.dest_cacert, &self.dest_cert, &self.dest_key].map(non_empty);
+        let [user, password] =
+            [&self.dest_user, &self.dest_password].map(|text| text.as_deref().unwrap_or_default());
         Ok(Security {
-            tls: read_tls(flags, "dest-", Tls::default())?,
+            tls: read_tls(files, self.dest_insecure_transport.value, "dest-", Tls::default())?,
             server_name: None,
-            credentials: read_user(
-                flags.text("dest-user"),
-                flags.text("dest-password"),
-                "Destination Password: ",
-            )?,
+            credentials: read_user(user, password, "Destination Password: ")?,
         })
+    }
+
+    /// Returns the first of these flags that is set.
+    pub(crate) fn find_given(&self) -> Option<&'static str> {
+        let flags = [
+            ("--dest-cacert", &self.dest_cacert),
+            ("--dest-cert", &self.dest_cert),
+            ("--dest-key", &self.dest_key),
+            ("--dest-insecure-transport", &self.dest_insecure_transport.given),
+            ("--dest-user", &self.dest_user),
+            ("--dest-password", &self.dest_password),
+        ];
+        flags.into_iter().find(|(_, value)| value.is_some()).map(|(flag, _)| flag)
     }
 }
 
-pub(crate) fn destination_flags() -> [Arg; 6] {
-    [
-        path("dest-cacert", "", "Like --cacert, for the destination"),
-        path("dest-cert", "", "Like --cert, for the destination"),
-        path("dest-key", "", "Like --key, for the destination"),
-        boolean("dest-insecure-transport", true, "Like --insecure-transport, for the destination"),
-        text("dest-user", "", "Like --user, for the destination"),
-        text("dest-password", "", "Like --password, for the destination"),
-    ]
-}
-
-fn read_tls(flags: &Flags, prefix: &str, mut tls: Tls) -> Result<Tls, Failure> {
-    let file = |name: &str| flags.non_empty(&format!("{prefix}{name}"));
-    tls.ca = file("cacert").map(Into::into);
-    tls.identity = match (file("cert"), file("key")) {
+/// `prefix` starts the names of the flags in an error.
+fn read_tls(
+    [ca, certificate, key]: [Option<&str>; 3],
+    is_insecure: bool,
+    prefix: &str,
+    mut tls: Tls,
+) -> Result<Tls, Failure> {
+    tls.ca = ca.map(Into::into);
+    tls.identity = match (certificate, key) {
         (Some(certificate), Some(key)) => Some(Identity { certificate: certificate.into(), key: key.into() }),
         (None, None) => None,
         _ => return Err(Failure::bad_args(format!("--{prefix}cert and --{prefix}key must be set together"))),
     };
     // Any TLS flag turns on TLS for endpoints without a scheme.
-    tls.by_default = tls != Tls::default() || !flags.bool(&format!("{prefix}insecure-transport"));
+    tls.by_default = tls != Tls::default() || !is_insecure;
     if tls.ca.is_some() || tls.identity.is_some() {
         tls.check().map_err(Failure::bad_args)?;
     }

@@ -11,9 +11,9 @@ use crate::base::flags::Flags;
 use crate::base::globals::{self, Environment, Globals};
 use crate::base::print::Printer;
 use crate::base::runtime::block_on;
-use crate::base::srv;
 use crate::base::stderr::{log_line, say};
 use crate::base::waiting::Notice;
+use crate::base::{options, srv};
 
 /// Variables that stand for the arguments of `watch`.
 pub(crate) const WATCH_KEY: &str = "ETCDCTL_WATCH_KEY";
@@ -29,6 +29,8 @@ pub struct Remote {
 
 pub(crate) struct Session {
     pub program: &'static str,
+    /// The name before the command's own, which is the program's at the top level.
+    pub group: &'static str,
     pub command: &'static str,
     pub flags: Flags,
     /// The global and group flags. Only these can be set by variables.
@@ -63,10 +65,20 @@ impl Session {
             "status" | "top" | "keep-alive" | "follow" | "make-mirror" => {
                 Notice::UntilOutput("Waiting for the cluster")
             }
-            "list" if self.flags.has("store") => Notice::Always("Waiting for the backup store"),
-            "put" | "range" if self.flags.has("total") => Notice::Always("Running the benchmark"),
+            "list" if self.group == "backup" => Notice::Always("Waiting for the backup store"),
+            _ if self.group == "bench" => Notice::Always("Running the benchmark"),
             _ => Notice::Always("Still working"),
         }
+    }
+
+    /// Returns the current values of a struct's flags. Those of a group are complete once the variables are applied.
+    pub(crate) fn options<T: clap::Args>(&self) -> T {
+        options::read(&self.flags)
+    }
+
+    /// Returns the value of `--write-out`.
+    pub(crate) fn write_out(&self) -> &str {
+        self.flags.text("write-out")
     }
 
     pub(crate) fn args(&self) -> &[Vec<u8>] {
@@ -139,7 +151,7 @@ impl Session {
                 say(&(redacted(&globals::variable(flag), &self.flags.display(flag)) + "\n"));
             }
         }
-        let format = self.flags.text("write-out").parse();
+        let format = self.write_out().parse();
         let format = format.map_err(|()| Failure::new(Exit::BadFeature, "unsupported output format"))?;
         Ok(Printer { format, hex: self.flags.bool("hex"), value_only: false })
     }

@@ -13,7 +13,7 @@ use pb::request_op::Request;
 
 use crate::base::fail::Failure;
 use crate::base::flags::Flags;
-use crate::base::security::Security;
+use crate::base::security::Destination;
 use crate::base::session::Session;
 use crate::base::stdout::print;
 use crate::base::terminal::{Unit, progress_bar};
@@ -25,7 +25,7 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(30);
 pub(super) async fn run(mut session: Session) -> Result<(), Failure> {
     let [endpoint] = session.text_args("make-mirror takes one destination argument")?;
     let mapping = Mapping::read(&session.flags)?;
-    let destination_security = Security::read_destination(&session.flags)?;
+    let destination_security = session.options::<Destination>().read()?;
     let (mut globals, _) = session.globals()?;
     let source = globals.connect().await?;
     globals.security = destination_security;

@@ -22,7 +22,8 @@ use self::auth::{role, user};
 use self::concurrency::{elect, lock};
 use crate::base::command::{Command, group, online};
 use crate::base::flags::{boolean, int, list, switch, text, uint};
-use crate::base::security::destination_flags;
+use crate::base::options::flags_of;
+use crate::base::security::Destination;
 
 fn get_flags() -> Vec<Arg> {
     vec![
@@ -251,6 +252,6 @@ pub(crate) fn utility() -> Vec<Command> {
                 text("dest-prefix", "", "Replace --prefix with this prefix in the destination"),
                 switch("no-dest-prefix", "Remove --prefix from the keys in the destination"),
             ])
-            .flags(destination_flags()),
+            .flags(flags_of::<Destination>()),
     ]
 }

@@ -2,19 +2,17 @@
 
 use kvorum_core::transfer::{ACCEPT_VARIABLE, Accepted, FailureReason, Risk, TransferError};
 
-use crate::base::flags::Flags;
-
 /// Reads the names of a backup command. `known` are the risks that it can run into.
-pub(crate) fn read(flags: &Flags, known: &[Risk]) -> Result<Accepted, TransferError> {
-    let accepted = parse(flags, |name| Risk::parse(name, known));
+pub(crate) fn read(names: &[String], known: &[Risk]) -> Result<Accepted, TransferError> {
+    let accepted = parse(names, |name| Risk::parse(name, known));
     accepted.map_err(|problem| FailureReason::InvalidArgument.error(format!("--accept: {problem}")))
 }
 
 pub(crate) fn parse<T, C: FromIterator<T>, E>(
-    flags: &Flags,
+    names: &[String],
     parse_name: impl Fn(&str) -> Result<T, E>,
 ) -> Result<C, E> {
-    merge(flags.list("accept"), &std::env::var(ACCEPT_VARIABLE).unwrap_or_default(), parse_name)
+    merge(names, &std::env::var(ACCEPT_VARIABLE).unwrap_or_default(), parse_name)
 }
 
 /// The variable may come from a newer operator, so its unknown names are skipped.

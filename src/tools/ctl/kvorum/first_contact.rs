@@ -18,21 +18,12 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 const SPREAD: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Waits until the command's clusters accept connections. After the timeout, the command reports its own error.
-pub(crate) async fn wait(session: &Session) {
-    let Some(globals) = session.connection.get().filter(|_| !session.given("result-file").is_empty()) else {
-        return;
-    };
-    let flags = &session.flags;
-    // The source of a failover is lost, and so is the target of an emergency return.
-    let source = if flags.has("source-endpoints") && !session.command.ends_with("failover") {
-        flags.list("source-endpoints")
-    } else {
-        &[]
-    };
-    let target =
-        if session.command.ends_with("emergency-return") { &[] } else { globals.endpoints.as_slice() };
-    let limit = if flags.changed("dial-timeout") { globals.timeouts.dial } else { TIMEOUT };
+/// Waits until `source`, and `--endpoints` if `needs_target`, accept connections. After the timeout, the command reports
+/// its own error.
+pub(crate) async fn wait(session: &Session, source: &[String], needs_target: bool) {
+    let Some(globals) = session.connection.get() else { return };
+    let target = if needs_target { globals.endpoints.as_slice() } else { &[] };
+    let limit = if session.flags.changed("dial-timeout") { globals.timeouts.dial } else { TIMEOUT };
     let _ = timeout(limit, async {
         tokio::join!(until_reachable(globals, source), until_reachable(globals, target))
     })

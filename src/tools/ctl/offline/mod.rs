@@ -2,14 +2,14 @@
 
 pub(crate) mod convert;
 pub(crate) mod etcdutl;
-mod recover;
+pub(crate) mod recover;
 mod snapshot;
 mod stopped;
 
 use clap::Arg;
 
 use crate::base::command::{Command, command, group, online};
-use crate::base::flags::{go_duration, list, path, switch, text, uint};
+use crate::base::flags::{go_duration, path, switch, text, uint};
 use crate::etcdctl::hash_revision;
 
 /// Returns `snapshot` and `hashkv`, which have the flags of etcdctl and etcdutl.
@@ -65,43 +65,4 @@ fn snapshots() -> Vec<Command> {
             file_lock_timeout(),
         ]),
     ]
-}
-
-pub(crate) fn recover() -> Command {
-    let subcommands = [
-        command(
-            "inspect <DIR[=WAL_DIR]>...",
-            "Shows the log position of each data directory",
-            recover::inspect,
-        )
-        .details("It verifies every value, and exits with 1 if a directory is damaged."),
-        command(
-            "plan <DIR[=WAL_DIR]>...",
-            "Shows the recovery source and what would be discarded",
-            recover::make_plan,
-        )
-        .flags([
-            list("lost", "", "Hexadecimal IDs of members that are permanently lost"),
-            path("source", "", "Data directory to recover from (default: chosen automatically)"),
-            switch(
-                "confirm-current",
-                "Accept an intact majority: these directories are the latest, and all others are stopped",
-            ),
-        ]),
-        command(
-            "apply --plan=<PLAN> <DIR[=WAL_DIR]>...",
-            "Rebuilds a single-member cluster from the source directory",
-            recover::apply,
-        )
-        .flags([
-            list("lost", "", "Same value as for `recover plan`"),
-            path("source", "", "Same value as for `recover plan`"),
-            switch("confirm-current", "Same value as for `recover plan`"),
-            text("plan", "", "ID of the plan to apply"),
-            switch("no-copy", "Do not back up the source directory first"),
-        ])
-        .exact(),
-    ];
-    group("recover", "Recovers a cluster after quorum loss", subcommands)
-        .details("Disaster recovery works offline, on the surviving data directories.")
 }

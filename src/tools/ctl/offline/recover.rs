@@ -12,7 +12,9 @@ use kvorum_core::recovery::{Evidence, LossRisk, Plan, PlanError, Position, Survi
 use kvorum_storage::Ballast;
 use serde_json::json;
 
+use crate::base::command::{self, Command, command_with, group};
 use crate::base::fail::{Exit, Failure};
+use crate::base::options::non_empty;
 use crate::base::print::{Format, table};
 use crate::base::screen::printable;
 use crate::base::session::Session;
@@ -61,7 +63,58 @@ impl Held {
     }
 }
 
-pub(super) fn inspect(mut session: Session) -> Result<(), Failure> {
+/// What the user knows beyond the directories. `apply` needs the same values as `plan`.
+#[derive(clap::Args)]
+struct PlanOptions {
+    /// Hexadecimal IDs of members that are permanently lost
+    #[arg(long, value_delimiter = ',')]
+    lost: Vec<String>,
+    /// Data directory to recover from (default: chosen automatically)
+    #[arg(long, value_name = "PATH")]
+    source: Option<String>,
+    /// Accept an intact majority: these directories are the latest, and all others are stopped
+    #[arg(long)]
+    confirm_current: bool,
+}
+
+#[derive(clap::Args)]
+#[command(next_help_heading = "Recovery")]
+struct ApplyOptions {
+    /// ID of the plan to apply
+    #[arg(long, default_value = "")]
+    plan: String,
+    /// Do not back up the source directory first
+    #[arg(long)]
+    no_copy: bool,
+    #[command(flatten, next_help_heading = "The same values as for recover plan")]
+    planned: PlanOptions,
+}
+
+pub(crate) fn command() -> Command {
+    let subcommands = [
+        command::command(
+            "inspect <DIR[=WAL_DIR]>...",
+            "Shows the log position of each data directory",
+            inspect,
+        )
+        .details("It verifies every value, and exits with 1 if a directory is damaged."),
+        command_with(
+            "plan <DIR[=WAL_DIR]>...",
+            "Shows the recovery source and what would be discarded",
+            make_plan,
+        ),
+        command_with(
+            "apply --plan=<PLAN> <DIR[=WAL_DIR]>...",
+            "Rebuilds a single-member cluster from the source directory",
+            apply,
+        )
+        .exact(),
+    ];
+    group("recover", "Recovers a cluster after quorum loss", subcommands)
+        .details("Disaster recovery works offline, on the surviving data directories.")
+}
+
+fn inspect(mut session: Session) -> Result<(), Failure> {
     let format = format(&mut session)?;
     let held = hold(session.args())?;
     match format {
@@ -79,19 +132,19 @@ pub(super) fn inspect(mut session: Session) -> Result<(), Failure> {
     if damaged.is_empty() { Ok(()) } else { Err(Failure::failed(damaged.join(". "))) }
 }
 
-pub(super) fn make_plan(mut session: Session) -> Result<(), Failure> {
+fn make_plan(mut session: Session, options: PlanOptions) -> Result<(), Failure> {
     let format = format(&mut session)?;
     let held = hold(session.args())?;
-    let made = decide(&session, &held)?;
+    let made = decide(&options, &held)?;
     match format {
         Format::Json => print_json(&shown(&made)),
         _ => print(tell(&made)),
     }
 }
 
-pub(super) fn apply(mut session: Session) -> Result<(), Failure> {
+fn apply(mut session: Session, options: ApplyOptions) -> Result<(), Failure> {
     format(&mut session)?;
-    let wanted = session.flags.text("plan").to_owned();
+    let wanted = options.plan;
     if wanted.is_empty() {
         return Err(Failure::bad_args("--plan is missing: pass the plan ID from `recover plan`"));
     }
@@ -110,7 +163,7 @@ pub(super) fn apply(mut session: Session) -> Result<(), Failure> {
             after(&held, begun)
         ));
     }
-    let made = decide(&session, &held)?;
+    let made = decide(&options.planned, &held)?;
     if made.id.as_str() != wanted {
         return Err(Failure::new(
             Exit::Failed,
@@ -125,7 +178,7 @@ pub(super) fn apply(mut session: Session) -> Result<(), Failure> {
         return Err(Failure::new(Exit::Failed, "cannot identify the source of the plan"));
     };
     source.assert_ours()?;
-    if !session.flags.bool("no-copy") {
+    if !options.no_copy {
         source.make_room();
         let copy = source.disk.copy(&wanted).map_err(|error| {
             let advice = "free up disk space, or pass --no-copy to skip the copy";
@@ -198,7 +251,7 @@ fn failed(name: &str, error: impl std::fmt::Display) -> Failure {
 }
 
 /// Nobody recorded anything, and whoever has no directory here may come back unless it is said to be lost.
-fn decide(session: &Session, held: &[Held]) -> Result<Plan, Failure> {
+fn decide(options: &PlanOptions, held: &[Held]) -> Result<Plan, Failure> {
     let survivors: Vec<Survivor> = held
         .iter()
         .map(|held| Survivor { name: held.name.clone(), position: held.position.clone() })
@@ -207,9 +260,9 @@ fn decide(session: &Session, held: &[Held]) -> Result<Plan, Failure> {
     let voters = held.iter().flat_map(|held| &held.position.config.voters);
     let known = Evidence {
         unknown: voters.filter(|voter| !of_members.contains(voter)).cloned().collect(),
-        is_confirmed_current: session.flags.bool("confirm-current"),
-        treated_as_lost: session.flags.list("lost").iter().cloned().collect(),
-        source: Some(session.flags.text("source").to_owned()).filter(|source| !source.is_empty()),
+        is_confirmed_current: options.confirm_current,
+        treated_as_lost: options.lost.iter().cloned().collect(),
+        source: non_empty(&options.source).map(str::to_owned),
         epoch: held.first().map(|held| held.position.epoch.clone()).unwrap_or_default(),
         ..Evidence::default()
     };

@@ -3,16 +3,18 @@
 //! etcdctl accepts a command's flags before its name, as in `--limit=1 get a`, and clap does not. So [`resolve`]
 //! first takes the command names out of the line. clap then parses the rest with all flags that apply.
 
-use clap::Arg;
+use clap::{Arg, ArgAction};
 
 use super::{guide, root, tips, verbs};
 use crate::base::command::{Command, Handler};
 use crate::base::fail::{Exit, Failure};
 use crate::base::flags::{self, Flags};
 use crate::base::globals::{Environment, global_flags};
+use crate::base::options::OTHER;
 use crate::base::screen;
 use crate::base::session::Session;
 use crate::base::text::lossy;
+use crate::kvorum::backup::store::CONNECTION_HEADING;
 use crate::offline::etcdutl;
 
 /// The command that a line names.
@@ -76,15 +78,19 @@ impl Resolved {
     }
 
     fn parser(&self) -> clap::Command {
+        self.parser_with(self.flags().cloned().collect(), "")
+    }
+
+    fn parser_with(&self, flags: Vec<Arg>, note: &str) -> clap::Command {
         let Command { name, synopsis, subcommands, .. } = &self.command;
-        let options = format!("Run \"{} options\" to list the options of all commands.", self.path[0]);
+        let options = format!("{note}Run \"{} options\" to list the options of all commands.", self.path[0]);
         let options = Some(options.into()).filter(|_| self.path[0] != etcdutl::PROGRAM);
         let parser = clap::Command::new(*name)
             .bin_name(self.path.join(" "))
             .about(self.command.help_text())
             .override_usage(format!("{} [OPTIONS] {synopsis}", self.path.join(" ")))
             .after_help(clap::builder::Resettable::from(options))
-            .args(self.flags())
+            .args(flags)
             .disable_help_subcommand(true)
             .subcommands(
                 subcommands.iter().map(|command| clap::Command::new(command.name).about(command.about)),
@@ -93,8 +99,35 @@ impl Resolved {
         if self.path.len() == 1 { parser } else { parser.args(flags::positionals()) }
     }
 
+    /// Returns the parser with the flags in the order of the help. If some have headings, the others come last.
+    fn arrange_flags(&self) -> clap::Command {
+        if self.flags().all(|flag| flag.get_help_heading().is_none()) {
+            return self.parser();
+        }
+        let help = Arg::new("help").short('h').long("help").help("Print help").action(ArgAction::Help);
+        let (mut flags, others): (Vec<_>, Vec<_>) = self
+            .flags()
+            .cloned()
+            .partition(|flag| flag.get_help_heading().is_some_and(|heading| heading != OTHER));
+        flags.extend(others.into_iter().chain([help]).map(|flag| flag.help_heading(OTHER)));
+        // These are the same for many commands, so only their group lists them.
+        let is_left_out = |flag: &Arg| {
+            self.command.subcommands.is_empty() && flag.get_help_heading() == Some(CONNECTION_HEADING)
+        };
+        let note = match flags.iter().any(is_left_out) {
+            true => format!(
+                "Run \"{} backup --help\" to list the options that connect to a store.\n",
+                self.path[0]
+            ),
+            false => String::new(),
+        };
+        flags.retain(|flag| !is_left_out(flag));
+        self.parser_with(flags, &note).disable_help_flag(true)
+    }
+
     pub(super) fn help(&self) -> String {
-        let (program, mut parser) = (self.path[0], self.parser());
+        let program = self.path[0];
+        let mut parser = self.arrange_flags();
         if program != etcdutl::PROGRAM {
             parser = guide::GUIDE.lay_out(parser, program, &self.path[1..].join(" "), screen::width());
         }
@@ -133,6 +166,7 @@ pub(crate) fn parse(
             let (endpoints, connection, remote, line) = Default::default();
             let session = Session {
                 program,
+                group: resolved.path[resolved.path.len() - 2],
                 command,
                 flags,
                 inherited,

@@ -256,3 +256,39 @@ fn own_commands_take_yes_and_sizes() {
     let size = |text: &str| session(&format!("bench put --val-size={text}")).flags.int("val-size");
     assert_eq!(["0", "256", "0x1B", "4Ki", "1MB"].map(size), [0, 256, 27, 4096, 1_000_000]);
 }
+
+/// Returns the headings of a help's flags, each with the first flag under it.
+fn headings(line: &str) -> Vec<String> {
+    let Ok(Invocation::Help(help)) = parse_line(&format!("{line} --help")) else { panic!("{line}") };
+    let lines: Vec<_> = help.lines().collect();
+    let first_flags = lines.windows(2).filter_map(|pair| {
+        let heading = pair[0].strip_suffix(':').filter(|_| pair[1].trim_start().starts_with('-'))?;
+        let flag = pair[1].split([' ', '[']).find(|word| word.starts_with("--"))?;
+        (!heading.starts_with(' ')).then(|| format!("{heading} {flag}"))
+    });
+    first_flags.collect()
+}
+
+#[test]
+fn a_help_starts_with_the_most_used_flags_and_leaves_the_connection_to_its_group() {
+    let restore = headings("backup restore");
+    assert_eq!(restore[..2], ["Role of the cluster --replace", "Selection --to-time"]);
+    assert_eq!(restore[restore.len() - 2..], ["Store --store", "Other options --lower-revisions"]);
+    assert_eq!(headings("undo")[..2], ["Point to return to --to-time", "Confirmation --dry-run"]);
+    assert_eq!(
+        headings("backup"),
+        ["Store --store", "Connection to the store --store-endpoint", "Other options --scratch-dir"]
+    );
+    assert_eq!(headings("make-mirror"), ["Options --prefix"]);
+}
+
+#[test]
+fn own_commands_with_many_flags_have_headings() {
+    fn check(command: &Command) {
+        let shown = command.flags.iter().filter(|flag| !flag.is_hide_set());
+        let loose = shown.filter(|flag| flag.get_help_heading().is_none());
+        assert!(loose.count() <= 5, "group the flags of {} under headings", command.name);
+        command.subcommands.iter().for_each(check);
+    }
+    own_commands().iter().for_each(check);
+}

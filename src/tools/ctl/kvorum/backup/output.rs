@@ -13,6 +13,7 @@ use kvorum_core::transfer::{
     RestoreResult, SaveResult, UnrelatedHistories,
 };
 
+use super::store::StoreOptions;
 use crate::base::command_line::CommandLine;
 use crate::base::flags::Flags;
 use crate::base::print::table;
@@ -20,7 +21,6 @@ use crate::base::screen::printable;
 use crate::base::stderr::{log_line, say, warn};
 use crate::base::terminal::{Unit, progress_bar};
 use crate::base::text::{lossy, shell_word};
-use crate::kvorum::undo::commands::store_flag_names;
 
 #[derive(serde::Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -139,7 +139,7 @@ pub(super) fn with_store(message: &str, flags: &Flags) -> String {
 
 /// Returns the flags with which another command reaches the same store, each after a space.
 fn repeat_store(flags: &Flags) -> String {
-    let names = store_flag_names().filter(|name| name.starts_with("store") || name.starts_with("sse"));
+    let names = StoreOptions::names().filter(|name| name.starts_with("store") || name.starts_with("sse"));
     let repeat = |name: String| format!(" --{name}={}", shell_word(flags.display(&name).as_bytes()));
     names.filter(|name| flags.changed(name)).map(repeat).collect()
 }

@@ -8,4 +8,4 @@ mod request;
 mod serve;
 mod store;
 
-pub(super) use serve::serve;
+pub(crate) use serve::command;

@@ -18,6 +18,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::registry::{ErrorKind, KeysError, PrevExist, Registry};
 use super::request::{self, Asked, Misunderstood};
 use super::store::{NotChanged, Store};
+use crate::base::command::{Command, group, online_with};
 use crate::base::fail::{Exit, Failure};
 use crate::base::session::Session;
 use crate::base::stderr::{log_line, say};
@@ -36,12 +37,37 @@ struct Service {
     wait_max: Duration,
 }
 
+#[derive(clap::Args)]
+struct Options {
+    /// IP address and port to listen on
+    #[arg(long, default_value = "127.0.0.1:8087")]
+    listen: String,
+    /// Directory for the registry data
+    #[arg(long, value_name = "PATH", default_value = "kvorum.discovery")]
+    data_dir: String,
+    /// Tokens to create at startup, TOKEN=SIZE,...
+    #[arg(long, value_delimiter = ',')]
+    token: Vec<String>,
+    /// Base URL of new tokens, http or https (default: http:// and the request's Host header)
+    #[arg(long, default_value = "")]
+    advertise_url: String,
+}
+
+pub(crate) fn command() -> Command {
+    let serve = online_with("serve", "Runs an etcd v2 discovery service", serve).details(
+        "$ curl http://HOST:PORT/new?size=3\n\
+         http://HOST:PORT/TOKEN\n\
+         $ kvorum --discovery=http://HOST:PORT/TOKEN ...",
+    );
+    group("discovery", "Runs discovery for cluster bootstrap", [serve])
+}
+
 /// Serves until it is told to stop.
-pub(crate) async fn serve(session: Session) -> Result<(), Failure> {
+async fn serve(session: Session, options: Options) -> Result<(), Failure> {
     let [] = session.text_args("discovery serve takes no arguments; use --listen, --data-dir and --token")?;
-    let folder = PathBuf::from(session.flags.text("data-dir"));
-    let listen = session.flags.text("listen").to_owned();
-    let advertise = session.flags.text("advertise-url").trim_end_matches('/').to_owned();
+    let folder = PathBuf::from(options.data_dir);
+    let listen = options.listen;
+    let advertise = options.advertise_url.trim_end_matches('/').to_owned();
     // Something in front of the service may speak TLS.
     let is_url = ["http://", "https://"].iter().any(|scheme| advertise.starts_with(scheme));
     if !advertise.is_empty() && !is_url {
@@ -50,7 +76,7 @@ pub(crate) async fn serve(session: Session) -> Result<(), Failure> {
         )));
     }
     let store = Store::open(&folder)?;
-    for given in session.flags.list("token") {
+    for given in &options.token {
         hold_token(&store, given)?;
     }
     let listener = match listen.parse() {

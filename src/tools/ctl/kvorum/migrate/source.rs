@@ -4,20 +4,54 @@ use kvorum_client::{Client, Identity, ImportKey, Tls, User};
 use kvorum_core::text::{self, BYTE_ORDER_MARK};
 
 use crate::base::fail::Failure;
-use crate::base::flags::Flags;
 use crate::base::globals::Globals;
+use crate::base::options::non_empty;
 use crate::base::security::{Credentials, Security};
 use crate::base::session::Session;
 
 const USER_VARIABLE: &str = "KVORUM_SOURCE_USER";
 const PASSWORD_VARIABLE: &str = "KVORUM_SOURCE_PASSWORD";
 
+/// The usage of a command that needs the source.
+pub(super) const SYNOPSIS: &str = "<--source-endpoints=<LIST>|--config-file=<PATH>>";
+
+/// `--config-file` sets the others, so read these after it is applied.
+#[derive(clap::Args)]
+#[command(next_help_heading = "Source")]
+pub(super) struct SourceOptions {
+    /// YAML file with the connection flags of both clusters as keys
+    #[arg(long, value_name = "PATH")]
+    pub config_file: Option<String>,
+    /// Client URLs of the etcd cluster
+    #[arg(long, value_delimiter = ',')]
+    pub source_endpoints: Option<Vec<String>>,
+    /// CA bundle that verifies the source's certificates
+    #[arg(long, value_name = "PATH")]
+    source_cacert: Option<String>,
+    /// Client certificate for the source
+    #[arg(long, value_name = "PATH")]
+    source_cert: Option<String>,
+    /// Key of the client certificate
+    #[arg(long, value_name = "PATH")]
+    source_key: Option<String>,
+    /// Name that the source's certificates must have (default: the endpoint's host)
+    #[arg(long)]
+    source_server_name: Option<String>,
+    /// User with the root role at the source (default: $KVORUM_SOURCE_USER)
+    #[arg(long)]
+    source_user: Option<String>,
+    /// File with that user's password (default: the value of $KVORUM_SOURCE_PASSWORD)
+    #[arg(long, value_name = "PATH")]
+    source_password_file: Option<String>,
+}
+
 /// Returns a client with the timeouts of `globals`.
 pub(super) fn client(session: &Session, mut globals: Globals) -> Result<Client, Failure> {
-    globals.endpoints = read_endpoints(&session.flags)?;
+    let options: SourceOptions = session.options();
+    globals.endpoints = read_endpoints(&options)?;
     globals.security = Security {
-        tls: read_tls(&session.flags)?,
-        server_name: session.flags.non_empty("source-server-name").map(str::to_owned),
+        tls: read_tls(&options)?,
+        server_name: non_empty(&options.source_server_name).map(str::to_owned),
         credentials: read_user(session)?.map_or(Credentials::None, Credentials::User),
     };
     globals
@@ -27,7 +61,8 @@ pub(super) fn client(session: &Session, mut globals: Globals) -> Result<Client, 
 
 /// Gives the target's client the key of a sealed copy, if the source has credentials to derive it from.
 pub(super) fn add_import_key(session: &Session, target: Client) -> Result<Client, Failure> {
-    let key = match (read_user(session)?, session.flags.non_empty("source-key")) {
+    let options: SourceOptions = session.options();
+    let key = match (read_user(session)?, non_empty(&options.source_key)) {
         (Some(user), _) => ImportKey::derive(&user.name, user.password.as_bytes()),
         (None, Some(path)) => {
             // The standby has stored a hash of the key that these exact bytes give.
@@ -52,9 +87,9 @@ pub(super) fn target_with_new_password(session: &Session) -> Result<Option<Clien
     add_import_key(session, globals.client()?).map(Some)
 }
 
-fn read_endpoints(flags: &Flags) -> Result<Vec<String>, Failure> {
+fn read_endpoints(options: &SourceOptions) -> Result<Vec<String>, Failure> {
     let mut endpoints: Vec<_> =
-        flags.list("source-endpoints").iter().map(|url| url.trim().to_owned()).collect();
+        options.source_endpoints.iter().flatten().map(|url| url.trim().to_owned()).collect();
     endpoints.retain(|endpoint| !endpoint.is_empty());
     if endpoints.is_empty() {
         return Err(Failure::bad_args("--source-endpoints is required; set it to the client URLs of etcd"));
@@ -62,14 +97,14 @@ fn read_endpoints(flags: &Flags) -> Result<Vec<String>, Failure> {
     Ok(endpoints)
 }
 
-fn read_tls(flags: &Flags) -> Result<Tls, Failure> {
-    let identity = match (flags.non_empty("source-cert"), flags.non_empty("source-key")) {
+fn read_tls(options: &SourceOptions) -> Result<Tls, Failure> {
+    let identity = match (non_empty(&options.source_cert), non_empty(&options.source_key)) {
         (Some(certificate), Some(key)) => Some(Identity { certificate: certificate.into(), key: key.into() }),
         (None, None) => None,
         _ => return Err(Failure::bad_args("--source-cert and --source-key must be set together")),
     };
-    let ca = flags.non_empty("source-cacert").map(Into::into);
-    let by_default = ca.is_some() || identity.is_some() || flags.non_empty("source-server-name").is_some();
+    let ca = non_empty(&options.source_cacert).map(Into::into);
+    let by_default = ca.is_some() || identity.is_some() || non_empty(&options.source_server_name).is_some();
     let tls = Tls { ca, identity, by_default, skip_verify: false };
     if by_default {
         tls.check().map_err(|error| Failure::bad_args(format!("TLS files of the source: {error}")))?;
@@ -78,9 +113,10 @@ fn read_tls(flags: &Flags) -> Result<Tls, Failure> {
 }
 
 fn read_user(session: &Session) -> Result<Option<User>, Failure> {
-    let name = session.flags.non_empty("source-user").unwrap_or(session.variable(USER_VARIABLE));
+    let options: SourceOptions = session.options();
+    let name = non_empty(&options.source_user).unwrap_or(session.variable(USER_VARIABLE));
     let name = name.trim_start_matches(BYTE_ORDER_MARK);
-    let password = match session.flags.non_empty("source-password-file") {
+    let password = match non_empty(&options.source_password_file) {
         Some(path) => text::read_password(path.as_ref()).map_err(|error| {
             Failure::bad_args(format!("cannot read --source-password-file={path}: {error}"))
         })?,

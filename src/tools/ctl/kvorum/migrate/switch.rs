@@ -1,17 +1,19 @@
-//! `migrate forward`, `unlock`, `mirror`, `return`, `emergency-return`, `finish` and `failover`.
+//! `migrate promote`, `forward`, `unlock`, `mirror`, `return`, `emergency-return`, `finish` and `failover`.
 
 use std::time::Duration;
 
 use kvorum_core::transfer::check::Hazard;
 use kvorum_core::transfer::guide::MOVE_BACKUPS;
-use kvorum_core::transfer::switch::SwitchStatus;
 use kvorum_core::transfer::{FailureReason, TransferError};
-use kvorum_migrate::{self as migrate, FailoverOptions, ReturnOptions, SwitchOptions};
+use kvorum_migrate::{self as migrate, ReturnOptions, SwitchOptions};
 
 use super::connect::{read_accepted, read_clients, read_migration, read_source};
-use super::{perform, print_status, run_step};
+use super::output::print_status;
+use super::step::{perform, run_step, step};
+use crate::base::command::Command;
 use crate::base::fail::Failure;
-use crate::base::flags::Flags;
+use crate::base::flags::parse_duration;
+use crate::base::options::non_empty;
 use crate::base::session::Session;
 use crate::base::stderr::{log_line, say};
 use crate::base::stdout::print;
@@ -25,39 +27,135 @@ pub(super) const FENCE_NOTICE: &str = "this raises a CORRUPT alarm at the source
 const TENANT_LIMITS_LOST: &str =
     "tenant limits are not copied to the source; if the target had any, they no longer apply";
 
-pub(crate) async fn forward(mut session: Session) -> Result<(), Failure> {
-    if session.flags.bool("stop") {
+pub(super) fn commands() -> [Command; 8] {
+    let mirror = step("mirror", "Keeps the source current after the switch, as a way back", mirror)
+        .details("The follower must be running.");
+    let failover = step("failover", "Promotes the target while its source is lost", failover)
+        .details("Without --accept-loss-after, it only states the possible loss.");
+    [
+        step("promote", "Verifies the copy and makes it writable", promote).details(
+            "Say what becomes of the source: --fence locks it, and --accept=WritableSource leaves it writable. A target \
+             that forwards always locks it. If the promotion is refused, the target keeps following.",
+        ),
+        step("forward", "Makes the target pass client requests to the source", forward)
+            .details("Every member of the target needs --kvorum-source-endpoints."),
+        step("unlock", "Aborts an unfinished promotion and unlocks the source", unlock),
+        Command { synopsis: "<--source-endpoints=<LIST>|--config-file=<PATH>> --clients-cut-off", ..mirror },
+        step("return", "Makes the source the primary again; the target forwards to it", back)
+            .details("The follower must be running."),
+        step("emergency-return", "Makes the source the primary while the target is lost", emergency_return)
+            .details("It needs only the source. Without --target-stopped, it only states the possible loss."),
+        step("finish", "Ends the way back and leaves the source locked", finish)
+            .details("After a failover, it locks the old primary and reports the lost revisions."),
+        Command { synopsis: "", ..failover },
+    ]
+}
+
+#[derive(clap::Args)]
+#[command(next_help_heading = "Promotion")]
+struct PromoteOptions {
+    /// Lock the source with a CORRUPT alarm, so that its writers need not stop
+    #[arg(long)]
+    fence: bool,
+    /// How long the source must stay without direct writes after the final snapshot
+    #[arg(long, default_value = "1s", value_parser = parse_duration)]
+    quiet_period: Duration,
+    /// With --fence: abort if the source is locked for longer without a promotion
+    #[arg(long, default_value = "5s", value_parser = parse_duration)]
+    timeout: Duration,
+}
+
+async fn promote(mut session: Session, options: PromoteOptions) -> Result<(), Failure> {
+    let migration = read_migration(&mut session);
+    let work = async {
+        let migration = migration?;
+        if !options.fence && !migration.is_forwarding().await? {
+            return migration.promote(options.quiet_period).await;
+        }
+        let options = read_options(options.timeout, options.quiet_period)?;
+        say(&log_line("warn", FENCE_NOTICE, &[]));
+        migration.promote_fenced(options).await
+    };
+    run_step(&session, work).await
+}
+
+#[derive(clap::Args)]
+#[command(next_help_heading = "Forwarding")]
+struct ForwardOptions {
+    /// Stop forwarding; the target refuses clients again
+    #[arg(long)]
+    stop: bool,
+    /// Refuse unless the source has auth enabled
+    #[arg(long)]
+    require_auth: bool,
+}
+
+async fn forward(mut session: Session, options: ForwardOptions) -> Result<(), Failure> {
+    if options.stop {
         let clients = read_clients(&mut session);
         return run_step(&session, async { migrate::stop_forwarding(&clients?.0).await }).await;
     }
-    let (migration, flags) = (read_migration(&mut session), &session.flags);
-    run_step(&session, async { migration?.forward(flags.bool("require-auth")).await }).await
+    let migration = read_migration(&mut session);
+    run_step(&session, async { migration?.forward(options.require_auth).await }).await
 }
 
-pub(crate) async fn unlock(mut session: Session) -> Result<(), Failure> {
-    let (migration, flags) = (read_migration(&mut session), &session.flags);
+#[derive(clap::Args)]
+#[command(next_help_heading = "Confirmation")]
+struct UnlockOptions {
+    /// Disarm the fence with this ID even though the target may be promoted
+    #[arg(long)]
+    force_fence: Option<String>,
+}
+
+async fn unlock(mut session: Session, options: UnlockOptions) -> Result<(), Failure> {
+    let migration = read_migration(&mut session);
     let parse = |text: &str| {
         u64::from_str_radix(text, 16).map_err(|_| {
             invalid(format!("--force-fence={text:?} is not a fence; run the command without it first"))
         })
     };
-    let work = async { migration?.unlock(flags.non_empty("force-fence").map(parse).transpose()?).await };
+    let work = async { migration?.unlock(non_empty(&options.force_fence).map(parse).transpose()?).await };
     run_step(&session, work).await
 }
 
-pub(crate) async fn mirror(mut session: Session) -> Result<(), Failure> {
-    let (migration, flags) = (read_migration(&mut session), &session.flags);
-    let work = async { migration?.start_mirror(flags.bool("clients-cut-off"), flags.duration("wait")).await };
+#[derive(clap::Args)]
+#[command(next_help_heading = "Way back")]
+struct MirrorOptions {
+    /// Confirm that no client can reach the source any more
+    #[arg(long)]
+    clients_cut_off: bool,
+    /// How long to wait for the follower to unlock the source
+    #[arg(long, default_value = "1m", value_parser = parse_duration)]
+    wait: Duration,
+}
+
+async fn mirror(mut session: Session, options: MirrorOptions) -> Result<(), Failure> {
+    let migration = read_migration(&mut session);
+    let work = async { migration?.start_mirror(options.clients_cut_off, options.wait).await };
     run_step(&session, work).await
 }
 
-pub(crate) async fn back(mut session: Session) -> Result<(), Failure> {
-    let (migration, flags) = (read_migration(&mut session), &session.flags);
+#[derive(clap::Args)]
+#[command(next_help_heading = "Return")]
+struct BackOptions {
+    /// Abort if writes are held for longer
+    #[arg(long, default_value = "5s", value_parser = parse_duration)]
+    timeout: Duration,
+    /// How long the follower may take to verify the source and catch up
+    #[arg(long, default_value = "5m", value_parser = parse_duration)]
+    wait: Duration,
+    /// Return even if users or roles have changed since the switch
+    #[arg(long)]
+    discard_auth_changes: bool,
+}
+
+async fn back(mut session: Session, options: BackOptions) -> Result<(), Failure> {
+    let migration = read_migration(&mut session);
     let work = async {
         let options = ReturnOptions {
-            hold_limit: read_timeout(flags)?,
-            wait: flags.duration("wait"),
-            discards_auth_changes: flags.bool("discard-auth-changes"),
+            hold_limit: check_timeout(options.timeout)?,
+            wait: options.wait,
+            discards_auth_changes: options.discard_auth_changes,
         };
         let migration = migration?;
         crate::kvorum::tenant::warnings::before_return(&migration.target).await;
@@ -69,11 +167,22 @@ pub(crate) async fn back(mut session: Session) -> Result<(), Failure> {
     print_status(&session, status)
 }
 
-pub(crate) async fn emergency_return(mut session: Session) -> Result<(), Failure> {
-    let (clients, flags) = (read_source(&mut session), &session.flags);
+#[derive(clap::Args)]
+#[command(next_help_heading = "Confirmation")]
+struct EmergencyOptions {
+    /// Confirm that the target is stopped or cut off, and that all clients will restart
+    #[arg(long)]
+    target_stopped: bool,
+    /// Confirm also that the target will never serve again, which is needed after finish
+    #[arg(long)]
+    target_deleted: bool,
+}
+
+async fn emergency_return(mut session: Session, options: EmergencyOptions) -> Result<(), Failure> {
+    let clients = read_source(&mut session);
     let work = async {
         let (source, target) = clients?;
-        let assurance = match (flags.bool("target-deleted"), flags.bool("target-stopped")) {
+        let assurance = match (options.target_deleted, options.target_stopped) {
             (true, _) => migrate::Assurance::TargetDeleted,
             (false, true) => migrate::Assurance::TargetStopped,
             (false, false) => migrate::Assurance::None,
@@ -82,28 +191,50 @@ pub(crate) async fn emergency_return(mut session: Session) -> Result<(), Failure
     };
     let status = perform(&session, work).await?;
     say(&log_line("warn", TENANT_LIMITS_LOST, &[]));
-    if flags.text("write-out") == "json" {
+    if session.write_out() == "json" {
         return print_status(&session, status);
     }
     let (revision, next) = (status.source_revision.unwrap_or_default(), status.next_step.unwrap_or_default());
     print(format!("Returned at revision {revision}: {next}.\n"))
 }
 
-pub(crate) async fn finish(mut session: Session) -> Result<(), Failure> {
-    let (migration, flags) = (read_migration(&mut session), &session.flags);
-    run_step(&session, async { migration?.finish(flags.bool("reclaim")).await }).await?;
+#[derive(clap::Args)]
+#[command(next_help_heading = "Confirmation")]
+struct FinishOptions {
+    /// Undo an emergency return, and lose the source's writes since then
+    #[arg(long)]
+    reclaim: bool,
+}
+
+async fn finish(mut session: Session, options: FinishOptions) -> Result<(), Failure> {
+    let migration = read_migration(&mut session);
+    run_step(&session, async { migration?.finish(options.reclaim).await }).await?;
     say(&log_line("info", MOVE_BACKUPS, &[]));
     Ok(())
 }
 
-pub(crate) async fn failover(mut session: Session) -> Result<(), Failure> {
-    let (clients, flags) = (read_clients(&mut session), &session.flags);
+#[derive(clap::Args)]
+#[command(next_help_heading = "Failover")]
+struct FailoverOptions {
+    /// Confirm the loss of all writes after this revision of the target
+    #[arg(long)]
+    accept_loss_after: Option<i64>,
+    /// Revisions to skip, so that watchers list again
+    #[arg(long, default_value = "1000000000")]
+    bump_revision: i64,
+    /// Promote even if the source's users and roles were never copied
+    #[arg(long)]
+    without_auth: bool,
+}
+
+async fn failover(mut session: Session, options: FailoverOptions) -> Result<(), Failure> {
+    let clients = read_clients(&mut session);
     let work = async {
-        let options = FailoverOptions {
-            accepted_revision: flags.changed("accept-loss-after").then(|| flags.int("accept-loss-after")),
-            bump: flags.int("bump-revision"),
-            without_auth: flags.bool("without-auth"),
-            accepts_open_access: read_accepted(flags)?.contains(&Hazard::OpenAccess),
+        let options = migrate::FailoverOptions {
+            accepted_revision: options.accept_loss_after,
+            bump: options.bump_revision,
+            without_auth: options.without_auth,
+            accepts_open_access: read_accepted(&session)?.contains(&Hazard::OpenAccess),
         };
         if options.bump < 1 {
             return Err(invalid(format!(
@@ -117,12 +248,15 @@ pub(crate) async fn failover(mut session: Session) -> Result<(), Failure> {
     run_step(&session, work).await
 }
 
-pub(super) fn read_options(flags: &Flags) -> Result<SwitchOptions, TransferError> {
-    Ok(SwitchOptions { limit: read_timeout(flags)?, quiet_period: flags.duration("quiet-period") })
+pub(super) fn read_options(
+    timeout: Duration,
+    quiet_period: Duration,
+) -> Result<SwitchOptions, TransferError> {
+    Ok(SwitchOptions { limit: check_timeout(timeout)?, quiet_period })
 }
 
-fn read_timeout(flags: &Flags) -> Result<Duration, TransferError> {
-    match flags.duration("timeout") {
+fn check_timeout(timeout: Duration) -> Result<Duration, TransferError> {
+    match timeout {
         limit if (Duration::from_millis(1)..=TIMEOUT_MAX).contains(&limit) => Ok(limit),
         limit => Err(invalid(format!("--timeout={limit:?} must be between 1ms and 10m"))),
     }
@@ -130,27 +264,4 @@ fn read_timeout(flags: &Flags) -> Result<Duration, TransferError> {
 
 fn invalid(message: String) -> TransferError {
     FailureReason::InvalidArgument.error(message)
-}
-
-pub(super) fn fields(switch: &SwitchStatus) -> [(&'static str, Option<String>); 14] {
-    let flag = |is_set: bool| is_set.then(|| "true".to_owned());
-    [
-        ("mode", Some(format!("{:?}", switch.mode))),
-        ("fence", switch.fence.clone()),
-        ("source-locked", flag(switch.source_locked)),
-        ("failed-over", flag(switch.failed_over)),
-        ("abandoned", flag(switch.abandoned)),
-        ("returned", flag(switch.returned)),
-        ("auth-changed", flag(switch.auth_changed)),
-        ("synced-at", switch.synced_at.map(|time| time.to_string())),
-        (
-            "seconds-without-direct-writes",
-            switch.seconds_without_direct_writes.map(|seconds| seconds.to_string()),
-        ),
-        ("last-direct-revision", switch.last_direct_revision.map(|revision| revision.to_string())),
-        ("mirror-lag-revisions", switch.mirror_lag_revisions.map(|lag| lag.to_string())),
-        ("deferred-compaction", switch.deferred_compaction.map(|revision| revision.to_string())),
-        ("lost-revisions", switch.lost_revisions.map(|count| count.to_string())),
-        ("message", switch.message.clone()),
-    ]
 }

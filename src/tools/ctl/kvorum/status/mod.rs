@@ -15,6 +15,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use self::summary::Summary;
+use crate::base::command::{Command, online_with};
 use crate::base::fail::{Exit, Failure};
 use crate::base::globals::Globals;
 use crate::base::print::Format;
@@ -25,16 +26,30 @@ use crate::base::stdout::print;
 const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 const CLEAR_SCREEN: &str = "\x1b[H\x1b[J";
 
-pub(super) async fn run(mut session: Session) -> Result<(), Failure> {
+#[derive(clap::Args)]
+struct Options {
+    /// Refresh every two seconds until interrupted
+    #[arg(long)]
+    watch: bool,
+}
+
+pub(crate) fn command() -> Command {
+    online_with("status", "Shows the members, storage, alarms and what to do", run).details(
+        "It asks every member, and works without a leader. -w json prints JSON.\n\
+         It exits with 1 if the cluster cannot serve reads, or if an alarm blocks writes.",
+    )
+}
+
+async fn run(mut session: Session, options: Options) -> Result<(), Failure> {
     let [] = session.text_args("status takes no arguments; select the cluster with --endpoints")?;
     let (globals, printer) = session.globals()?;
     if matches!(printer.format, Format::Fields | Format::Protobuf) {
-        let format = session.flags.text("write-out");
+        let format = session.write_out();
         let message = format!("status has no --write-out={format}; use simple or json");
         return Err(Failure::new(Exit::BadFeature, message));
     }
     let (summary, text) = report(&globals, printer.format).await?;
-    if session.flags.bool("watch") {
+    if options.watch {
         return watch(&globals, printer.format, text).await;
     }
     print(text)?;

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::connect;
 use super::output::key_text;
+use crate::base::command::{Command, online_with};
 use crate::base::fail::Failure;
 use crate::base::screen;
 use crate::base::session::Session;
@@ -16,9 +17,22 @@ use crate::base::text::lease_id;
 
 const REVOCATIONS_IN_FLIGHT: usize = 16;
 
-pub(crate) async fn run(mut session: Session) -> Result<(), Failure> {
+#[derive(clap::Args)]
+struct Options {
+    /// Revoke them and delete their keys, but skip those with a key outside the tenant's prefix
+    #[arg(long)]
+    revoke: bool,
+}
+
+pub(super) fn command() -> Command {
+    online_with("leases <ROLE>", "Lists the leases that a tenant's users have granted, or revokes them", run)
+        .details("It needs the root role. -w json prints JSON.")
+        .exact()
+}
+
+async fn run(mut session: Session, options: Options) -> Result<(), Failure> {
     let [name] = session.text_args("tenant leases takes one argument, the name of a role")?;
-    let revokes = session.flags.bool("revoke");
+    let revokes = options.revoke;
     let (client, is_json) = connect(&mut session).await?;
     let mut remaining = Vec::new();
     let mut revoked = 0;

@@ -1,7 +1,6 @@
 //! `tenant set`, `get`, `list`, `leases` and `remove`.
 
-pub(crate) mod commands;
-pub(crate) mod leases;
+mod leases;
 pub(crate) mod output;
 pub(crate) mod warnings;
 
@@ -18,8 +17,8 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use self::output::Row;
+use crate::base::command::{Command, group, online, online_with};
 use crate::base::fail::{Exit, Failure};
-use crate::base::flags::Flags;
 use crate::base::print::Format;
 use crate::base::session::Session;
 use crate::base::stderr::warn;
@@ -30,19 +29,45 @@ const COUNT_POLL_INTERVAL: Duration = Duration::from_millis(50);
 const BY_REVISION: &str = "the cluster compacts by revision, so a tenant that has filled its history stays refused \
     until others have written enough; use --auto-compaction-mode=periodic";
 
-pub(super) async fn set(mut session: Session) -> Result<(), Failure> {
+pub(crate) fn command() -> Command {
+    let subcommands = [
+        online_with("set <ROLE>", "Creates a tenant, or changes the limits that you name", set).exact(),
+        online("get <ROLE>", "Shows a tenant's usage and limits", get)
+            .details("The tenant's own users may run it. -w json prints JSON."),
+        online_with("list", "Shows the usage and limits of all tenants", list)
+            .details("-w json prints JSON."),
+        leases::command(),
+        online("remove <ROLE>", "Removes a tenant's limits, and keeps its keys and its role", remove).exact(),
+    ];
+    group("tenant", "Limits the space of a role's key prefix", subcommands)
+}
+
+#[derive(clap::Args)]
+struct SetOptions {
+    /// Prefix of the tenant's keys (default: its current prefix)
+    #[arg(long)]
+    prefix: Option<String>,
+    /// Limit of its current keys and values, such as 2Gi, or none to only measure (default: unchanged, at first none)
+    #[arg(long, value_name = "SIZE")]
+    quota: Option<String>,
+    /// Additional space for its history, or auto to follow --quota (default: unchanged, at first auto)
+    #[arg(long, value_name = "SIZE")]
+    history_quota: Option<String>,
+}
+
+async fn set(mut session: Session, options: SetOptions) -> Result<(), Failure> {
     let [name] = session.text_args("tenant set takes one argument, the name of a role")?;
-    let quota_bytes = size(&session.flags, "quota", "none")?;
-    let history_quota_bytes = size(&session.flags, "history-quota", "auto")?;
+    let quota_bytes = size(options.quota, "quota", "none")?;
+    let history_quota_bytes = size(options.history_quota, "history-quota", "auto")?;
     let (client, is_json) = connect(&mut session).await?;
     let previous = match read(&client, &name).await {
         Err(error) if error.reason() == Some(ReasonCode::TenantNotFound) => None,
         result => result.map_err(failure)?.tenant,
     };
-    let prefix = match &previous {
-        _ if session.flags.changed("prefix") => session.flags.text("prefix").to_owned().into(),
-        Some(previous) => previous.prefix.clone(),
-        None => return Err(Failure::bad_args(format!("tenant {name:?} is new; set its --prefix"))),
+    let prefix = match (options.prefix, &previous) {
+        (Some(prefix), _) => prefix.into(),
+        (None, Some(previous)) => previous.prefix.clone(),
+        (None, None) => return Err(Failure::bad_args(format!("tenant {name:?} is new; set its --prefix"))),
     };
     let kept = previous.clone().unwrap_or_default();
     let quota_bytes = quota_bytes.unwrap_or(kept.quota_bytes);
@@ -62,18 +87,25 @@ pub(super) async fn set(mut session: Session) -> Result<(), Failure> {
     print_one(&status, is_json)
 }
 
-pub(super) async fn get(mut session: Session) -> Result<(), Failure> {
+async fn get(mut session: Session) -> Result<(), Failure> {
     let [name] = session.text_args("tenant get takes one argument, the name of a role")?;
     let (client, is_json) = connect(&mut session).await?;
     print_one(&read(&client, &name).await.map_err(failure)?, is_json)
 }
 
-pub(super) async fn list(mut session: Session) -> Result<(), Failure> {
+#[derive(clap::Args)]
+struct ListOptions {
+    /// Print a bash script that sets the same limits again
+    #[arg(long)]
+    commands: bool,
+}
+
+async fn list(mut session: Session, options: ListOptions) -> Result<(), Failure> {
     let [] = session.text_args("tenant list takes no argument; tenant get shows one tenant")?;
     let (client, is_json) = connect(&mut session).await?;
     let tenants = client.call(&TenantListRequest::default()).await.map_err(failure)?.tenants;
     let rows = Vec::from_iter(tenants.iter().map(Row::new));
-    match (session.flags.bool("commands"), is_json) {
+    match (options.commands, is_json) {
         (true, true) => Err(Failure::bad_args("set only one of --commands and --write-out=json")),
         (true, false) => print(output::script(tenants.iter().filter_map(|status| status.tenant.as_ref()))),
         (false, true) => print(format!("{}\n", json!({ "tenants": rows }))),
@@ -82,7 +114,7 @@ pub(super) async fn list(mut session: Session) -> Result<(), Failure> {
     }
 }
 
-pub(super) async fn remove(mut session: Session) -> Result<(), Failure> {
+async fn remove(mut session: Session) -> Result<(), Failure> {
     let [name] = session.text_args("tenant remove takes one argument, the name of a role")?;
     let (client, is_json) = connect(&mut session).await?;
     let TenantStatus { tenant: previous, usage, .. } = read(&client, &name).await.map_err(failure)?;
@@ -100,13 +132,10 @@ pub(super) async fn remove(mut session: Session) -> Result<(), Failure> {
 }
 
 /// Returns `None` without the flag, and `Some(None)` if its value is the word `unset`.
-fn size(flags: &Flags, flag: &str, unset: &str) -> Result<Option<Option<u64>>, Failure> {
-    let value = flags.text(flag);
-    let parsed = flags
-        .changed(flag)
-        .then(|| if value == unset { Ok(None) } else { parse_size(value).map(Some) })
-        .transpose();
-    parsed.map_err(|fix| {
+fn size(value: Option<String>, flag: &str, unset: &str) -> Result<Option<Option<u64>>, Failure> {
+    let Some(value) = value else { return Ok(None) };
+    let parsed = if value == unset { Ok(None) } else { parse_size(&value).map(Some) };
+    parsed.map(Some).map_err(|fix| {
         Failure::bad_args(format!("--{flag}={}: {fix}, or {unset}", text::quote(value.as_bytes())))
     })
 }

@@ -2,9 +2,9 @@
 
 use kvorum_undo::Deletion;
 
-use super::Context;
 use crate::base::flags::Flags;
 use crate::base::text::shell_word;
+use crate::kvorum::backup::store::StoreOptions;
 
 /// Passwords and tokens are never printed.
 const CONNECTION_FLAGS: &str = "endpoints discovery-srv discovery-srv-name insecure-discovery name-servers connect-to \
@@ -22,34 +22,40 @@ fn repeat(flags: &Flags, prefix: &str, names: &str) -> String {
     words
 }
 
-/// The flags to repeat. Those from variables are left out, because a flag conflicts with its variable.
-pub(super) struct Repeated {
+/// Has the flags to repeat. Those from variables are left out, because a flag conflicts with its variable.
+pub(super) struct Advice {
+    undo_command: String,
     connection: String,
     store: String,
+    history: String,
+    /// The connection to `--dest-endpoints`, if the command writes there.
+    destination: Option<String>,
 }
 
-impl Repeated {
-    /// It must be called before the variables are applied. The plugin finds the connection by itself.
-    pub(super) fn read(flags: &Flags, is_plugin: bool) -> Self {
-        if is_plugin {
-            return Self { connection: String::new(), store: String::new() };
+impl Advice {
+    /// It must be called before the variables are applied. `plugin` is the plugin's undo command, which finds the
+    /// connection and the store by itself.
+    pub(super) fn read(flags: &Flags, plugin: Option<&str>, is_other_cluster: bool) -> Self {
+        let repeat_own =
+            |names: &str| if plugin.is_some() { String::new() } else { repeat(flags, "", names) };
+        Self {
+            undo_command: plugin.unwrap_or("kvorumctl undo").to_owned(),
+            connection: repeat_own(CONNECTION_FLAGS),
+            store: repeat_own(&(Vec::from_iter(StoreOptions::names()).join(" ") + " schedule")),
+            history: repeat(flags, "", "history"),
+            destination: is_other_cluster.then(|| repeat(flags, "dest-", CONNECTION_FLAGS)),
         }
-        let store = Vec::from_iter(super::commands::store_flag_names()).join(" ") + " schedule";
-        Self { connection: repeat(flags, "", CONNECTION_FLAGS), store: repeat(flags, "", &store) }
     }
-}
 
-impl Context {
     pub(super) fn is_other_cluster(&self) -> bool {
-        self.flags.changed("dest-endpoints")
+        self.destination.is_some()
     }
 
     /// Returns an undo in the cluster that this command writes to, or else reads.
     pub(super) fn suggest_undo(&self, prefix: &[u8], flags: &str) -> String {
-        let Repeated { connection, store } = &self.repeated;
-        let (command, repeated) = match self.is_other_cluster() {
-            true => ("kvorumctl undo", repeat(&self.flags, "dest-", CONNECTION_FLAGS)),
-            false => (self.undo_command.as_str(), format!("{connection}{store}")),
+        let (command, repeated) = match &self.destination {
+            Some(destination) => ("kvorumctl undo", destination.clone()),
+            None => (self.undo_command.as_str(), format!("{}{}", self.connection, self.store)),
         };
         match (shell_word(prefix), prefix.starts_with(b"-")) {
             (prefix, true) => format!("{command} {flags}{repeated} -- {prefix}"),
@@ -62,20 +68,20 @@ impl Context {
         let (before, last) = (revisions.first - 1, revisions.last);
         let mut flags = format!("--to-revision {before} --until-revision {last} --only-deleted");
         flags.extend((*keys == 1).then_some(" --prefix=false"));
-        self.suggest_undo(prefix, &(flags + &repeat(&self.flags, "", "history")))
+        self.suggest_undo(prefix, &(flags + &self.history))
     }
 
     /// Returns another command for the cluster that this one writes to.
     pub(super) fn suggest(&self, command: &str) -> String {
+        if let Some(destination) = &self.destination {
+            return format!("kvorumctl {command}{destination}");
+        }
         match self.undo_command.strip_prefix("kubectl kvorum undo ") {
-            _ if self.is_other_cluster() => {
-                format!("kvorumctl {command}{}", repeat(&self.flags, "dest-", CONNECTION_FLAGS))
-            }
             Some(arguments) => {
                 let cluster = arguments.split(' ').take_while(|word| !word.starts_with("--"));
                 format!("kubectl kvorum ctl {} -- {command}", Vec::from_iter(cluster).join(" "))
             }
-            None => format!("kvorumctl {command}{}", self.repeated.connection),
+            None => format!("kvorumctl {command}{}", self.connection),
         }
     }
 }

@@ -6,20 +6,50 @@ use kvorum_undo::{Counts, Deletion, Diff, Difference, Point, State, Version, sum
 use serde_json::{Value, json};
 use similar::TextDiff;
 
+use super::context::{Context, SummaryOptions, count, failure, finish, past_command};
 use super::history::with_value;
 use super::output::{self, Output, with_bytes, with_lease, with_time};
-use super::{Context, failure, finish};
+use crate::base::command::Command;
 use crate::base::fail::Failure;
+use crate::base::options::Revision;
 use crate::base::session::Session;
 use crate::base::text::lease_id;
 
 /// After this, the difference of two values is correct but not the shortest.
 const DIFF_TIMEOUT: Duration = Duration::from_secs(1);
 
-pub(crate) async fn run(session: Session) -> Result<(), Failure> {
-    let mut context = Context::read(session)?;
-    let (from, to) = (context.point("from")?, context.point("to")?);
-    if from.is_none() && (to.is_some() || context.flags.changed("history")) {
+#[derive(clap::Args)]
+#[command(next_help_heading = "Points to compare")]
+struct Options {
+    /// Compare from this time, such as 10m (ago) or 2026-03-01T14:30:00Z
+    #[arg(long)]
+    from_time: Option<String>,
+    /// Compare from this revision
+    #[arg(long)]
+    from_revision: Option<Revision>,
+    /// Compare with this time (default: now)
+    #[arg(long)]
+    to_time: Option<String>,
+    /// Compare with this revision (default: now)
+    #[arg(long)]
+    to_revision: Option<Revision>,
+    #[command(flatten)]
+    keys: SummaryOptions,
+}
+
+pub(crate) fn command() -> Command {
+    past_command("diff <PREFIX>", "Shows what was created, changed and deleted between two points", run)
+        .details(
+            "Without a point, it shows the recent deletions, each with the command that undoes it.\n\
+         It reads the cluster, and --store for compacted revisions and finer times.",
+        )
+}
+
+async fn run(session: Session, options: Options) -> Result<(), Failure> {
+    let mut context = Context::read(session, options.keys.prefix.value, false)?;
+    let from = context.point("from", options.from_revision, &options.from_time)?;
+    let to = context.point("to", options.to_revision, &options.to_time)?;
+    if from.is_none() && (to.is_some() || context.past.history.is_some()) {
         return Err(Failure::bad_args("set --from-revision or --from-time"));
     }
     let mut past = context.open().await?;
@@ -31,9 +61,8 @@ pub(crate) async fn run(session: Session) -> Result<(), Failure> {
     finish(&mut past);
 
     let changes = diff.differences().map(|difference| (difference.key, difference.kind()));
-    let groups = summarize(&context.keys.name, context.count("depth"), changes);
-    let listed =
-        diff.differences().take(if from.is_none() || context.flags.bool("summary") { 0 } else { usize::MAX });
+    let groups = summarize(&context.keys.name, count(options.keys.depth.value), changes);
+    let listed = diff.differences().take(if from.is_none() || options.keys.summary { 0 } else { usize::MAX });
     if context.is_json {
         let head = json!({
             "fromRevision": diff.before.revision,
@@ -68,7 +97,7 @@ pub(crate) async fn run(session: Session) -> Result<(), Failure> {
             output::keys(*keys),
             output::key(prefix)
         ))?;
-        out.line(format!("    {}", context.suggest_recovery(deletion)))?;
+        out.line(format!("    {}", context.advice.suggest_recovery(deletion)))?;
     }
     match diff.other_deletions {
         0 if diff.deletions.is_empty() && deleted > 0 => out.line(format!(
@@ -139,7 +168,7 @@ fn difference_json(diff: &Diff, difference: &Difference<'_>) -> Result<Value, Fa
 
 fn deletion_json(context: &Context, deletion: &Deletion) -> Value {
     let (Deletion { revisions, keys, prefix, time }, command) =
-        (deletion, context.suggest_recovery(deletion));
+        (deletion, context.advice.suggest_recovery(deletion));
     let fields = json!({ "revision": revisions.first, "lastRevision": revisions.last, "keys": keys, "command": command });
     with_time(with_bytes(fields, "prefix", prefix), time.as_ref())
 }

@@ -5,33 +5,67 @@ use std::io::IsTerminal;
 use kvorum_undo::{Kind, Listing, Point, State, Version};
 use serde_json::{Value, json};
 
+use super::context::{Context, count, failure, finish, past_command};
 use super::output::{self, Output, with_bytes, with_lease, with_time};
-use super::{Context, failure, finish};
+use crate::base::command::Command;
 use crate::base::fail::Failure;
+use crate::base::options::Revision;
 use crate::base::session::Session;
 use crate::base::stderr::say;
 use crate::base::stdout::print;
 use crate::base::text::lease_id;
 
+const READ: &str = "Read an earlier value";
 const PREFIX_HINT: &str = " To select all keys that start with this name, add --prefix.";
 
-pub(crate) async fn run(session: Session) -> Result<(), Failure> {
-    let context = Context::read(session)?;
-    let (from, flags) = (context.point("from")?, &context.flags);
-    match context.point("at")? {
-        Some(_) if from.is_some() || flags.changed("limit") => Err(Failure::bad_args(
+#[derive(clap::Args)]
+#[command(next_help_heading = "List versions")]
+struct Options {
+    /// Select all keys with this prefix
+    #[arg(long, help_heading = "Keys")]
+    prefix: bool,
+    /// List the versions after this time
+    #[arg(long)]
+    from_time: Option<String>,
+    /// List the versions from this revision on
+    #[arg(long)]
+    from_revision: Option<Revision>,
+    /// List only the newest versions (0: no limit)
+    #[arg(long)]
+    limit: Option<u64>,
+    /// Print the keys and values at this time
+    #[arg(long, help_heading = READ)]
+    at_time: Option<String>,
+    /// Print the keys and values at this revision
+    #[arg(long, help_heading = READ)]
+    at_revision: Option<Revision>,
+    /// With --at-revision or --at-time, print only the values
+    #[arg(long, help_heading = READ)]
+    print_value_only: bool,
+}
+
+pub(crate) fn command() -> Command {
+    past_command("history <KEY>", "Lists the versions of a key or prefix, or reads an earlier value", run)
+        .details("It reads the cluster, and --store for compacted revisions and finer times.")
+}
+
+async fn run(session: Session, options: Options) -> Result<(), Failure> {
+    let context = Context::read(session, options.prefix, false)?;
+    let from = context.point("from", options.from_revision, &options.from_time)?;
+    match context.point("at", options.at_revision, &options.at_time)? {
+        Some(_) if from.is_some() || options.limit.is_some() => Err(Failure::bad_args(
             "--at-revision and --at-time read one point; remove --from-revision, --from-time and --limit",
         )),
-        Some(point) => read(context, point).await,
-        None if flags.bool("print-value-only") => {
+        Some(point) => read(context, point, options.print_value_only).await,
+        None if options.print_value_only => {
             Err(Failure::bad_args("--print-value-only needs --at-revision or --at-time"))
         }
-        None => list(context, from).await,
+        None => list(context, from, options.limit).await,
     }
 }
 
-async fn list(mut context: Context, from: Option<Point>) -> Result<(), Failure> {
-    let limit = Some(context.count("limit")).filter(|limit| *limit > 0).unwrap_or(usize::MAX);
+async fn list(mut context: Context, from: Option<Point>, limit: Option<u64>) -> Result<(), Failure> {
+    let limit = limit.filter(|limit| *limit > 0).map_or(usize::MAX, count);
     let gap_advice = match context.has_store {
         true => "Versions may be missing.",
         false => "Versions may be missing; --store reads them from backups.",
@@ -76,7 +110,7 @@ async fn list(mut context: Context, from: Option<Point>) -> Result<(), Failure> 
     out.flush()
 }
 
-async fn read(mut context: Context, point: Point) -> Result<(), Failure> {
+async fn read(mut context: Context, point: Point, is_value_only: bool) -> Result<(), Failure> {
     let mut past = context.open().await?;
     let state = past.state(&context.keys, point).await.map_err(failure)?;
     finish(&mut past);
@@ -90,7 +124,6 @@ async fn read(mut context: Context, point: Point) -> Result<(), Failure> {
         let hint = if context.keys.is_prefix { "" } else { PREFIX_HINT };
         say(&format!("No such key existed at revision {}.{hint}\n", state.revision));
     }
-    let is_value_only = context.flags.bool("print-value-only");
     let is_raw = is_value_only && !std::io::stdout().is_terminal();
     for version in state.versions() {
         let value = state.value(version).map_err(failure)?;

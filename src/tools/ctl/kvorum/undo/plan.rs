@@ -9,8 +9,9 @@ use kvorum_undo::{
 };
 use serde_json::{Value, json};
 
+use super::context::{Context, SummaryOptions, count};
 use super::output::{self, Output, with_bytes};
-use super::{Context, safeguards};
+use super::safeguards;
 use crate::base::fail::Failure;
 
 /// More keys of one kind would push the summary and the deletions off a terminal.
@@ -18,6 +19,8 @@ const LISTED_ON_TERMINAL: usize = 10;
 
 pub(super) struct View<'a> {
     context: &'a Context,
+    options: &'a SummaryOptions,
+    includes_leased: bool,
     plan: &'a Plan,
     destination: &'a [u8],
     groups: BTreeMap<&'a [u8], Counts>,
@@ -27,6 +30,8 @@ pub(super) struct View<'a> {
 impl<'a> View<'a> {
     pub(super) fn new(
         context: &'a Context,
+        options: &'a SummaryOptions,
+        includes_leased: bool,
         plan: &'a Plan,
         destination: &'a [u8],
         space: SpaceCheck,
@@ -34,31 +39,34 @@ impl<'a> View<'a> {
         let changes = plan.writes.iter().map(|write| (&write.key, write.kind()));
         Self {
             context,
+            options,
+            includes_leased,
             plan,
             destination,
-            groups: summarize(destination, context.count("depth"), changes),
+            groups: summarize(destination, count(options.depth.value), changes),
             space,
         }
     }
 
     fn listed(&self) -> &'a [Write] {
-        if self.context.flags.bool("summary") { &[] } else { &self.plan.writes }
+        if self.options.summary { &[] } else { &self.plan.writes }
     }
 
     /// A confirmed plan has been reviewed, so its writes are not listed again.
     pub(super) fn print_plan(&self, is_confirmed: bool, written: Option<Received>) -> Result<(), Failure> {
         let (Plan { id, desired, until_revision, skipped, .. }, mut out) = (self.plan, Output::default());
         let (source, revision) = (output::key(&self.context.keys.name), desired.revision);
-        let mut goal = match (self.destination == self.context.keys.name, self.context.is_other_cluster()) {
-            (true, false) => format!("return {source} to revision {revision}"),
-            (_, is_other) => {
-                let cluster = if is_other { " in the other cluster" } else { "" };
-                format!(
-                    "make {}{cluster} a copy of {source} at revision {revision}",
-                    output::key(self.destination)
-                )
-            }
-        };
+        let mut goal =
+            match (self.destination == self.context.keys.name, self.context.advice.is_other_cluster()) {
+                (true, false) => format!("return {source} to revision {revision}"),
+                (_, is_other) => {
+                    let cluster = if is_other { " in the other cluster" } else { "" };
+                    format!(
+                        "make {}{cluster} a copy of {source} at revision {revision}",
+                        output::key(self.destination)
+                    )
+                }
+            };
         goal.extend(written.map(|written| format!(" (written by {:.3})", written.time)));
         goal.extend(until_revision.map(|until| format!(", for the changes up to revision {until}")));
         let Counts { created, changed, deleted } = output::total(&self.groups);
@@ -78,7 +86,7 @@ impl<'a> View<'a> {
         out.line("")?;
         let listed = if is_confirmed { &[] } else { self.listed() };
         // The table would only repeat a short list.
-        if !(1..=LISTED_ON_TERMINAL).contains(&listed.len()) || self.context.flags.changed("depth") {
+        if !(1..=LISTED_ON_TERMINAL).contains(&listed.len()) || self.options.depth.given.is_some() {
             out.summary(&self.groups, ["CREATE", "CHANGE", "DELETE"])?;
         }
         for kind in [Kind::Deleted, Kind::Changed, Kind::Created] {
@@ -96,7 +104,7 @@ impl<'a> View<'a> {
 
     /// Returns what the user must know before the first write.
     pub(super) fn caution(&self) -> String {
-        let cluster = if self.context.is_other_cluster() {
+        let cluster = if self.context.advice.is_other_cluster() {
             "against the other cluster"
         } else {
             "with the same connection flags"
@@ -115,8 +123,8 @@ impl<'a> View<'a> {
         if !keys.is_prefix || self.plan.writes.iter().any(|write| keys.is_neighbor(&write.key)) {
             flags += &format!(" --prefix={}", keys.is_prefix);
         }
-        flags.extend(context.flags.bool("include-leased").then_some(" --include-leased"));
-        context.suggest_undo(self.destination, &flags)
+        flags.extend(self.includes_leased.then_some(" --include-leased"));
+        context.advice.suggest_undo(self.destination, &flags)
     }
 
     pub(super) fn print_report(&self, report: &Report) -> Result<(), Failure> {

@@ -4,22 +4,98 @@ use std::io::IsTerminal;
 
 use kvorum_undo::{Drift, Filter, Keys, Kind, Pace, Past, Plan, PlanId, Point, Report, SkipReason, Undo};
 
+use super::context::{Context, SummaryOptions, count, failure, finish, past_command};
 use super::plan::View;
-use super::{Context, failure, finish, output, safeguards};
+use super::{output, safeguards};
+use crate::base::command::Command;
 use crate::base::fail::{Exit, Failure};
 use crate::base::interrupt::Interrupt;
-use crate::base::security::Security;
+use crate::base::options::{OTHER, Revision, non_empty};
+use crate::base::security::Destination;
 use crate::base::session::Session;
 use crate::base::stderr::{say, warn};
 use crate::base::stdout::print;
 use crate::base::terminal::{self, Unit, progress_bar, progress_callback};
 use crate::base::{text, time};
-use crate::kvorum::backup::options::scratch_dir;
 
-pub(crate) async fn run(session: Session) -> Result<(), Failure> {
-    let mut context = Context::read(session)?;
-    let (confirmed, pace) = (confirmation(&context)?, pace(&context)?);
-    let mut undo = open(&mut context).await?;
+const CONFIRMATION: &str = "Confirmation";
+const KEYS: &str = "Keys";
+const COPY: &str = "Copy elsewhere";
+
+#[derive(clap::Args)]
+#[command(next_help_heading = "Point to return to")]
+struct Options {
+    /// Return to this time, such as 10m (ago) or 2026-03-01T14:30:00Z
+    #[arg(long)]
+    to_time: Option<String>,
+    /// Return to this revision
+    #[arg(long)]
+    to_revision: Option<Revision>,
+    /// Return to the revision of this backup
+    #[arg(long, value_name = "NAME")]
+    backup: Option<String>,
+    /// Only show the plan and its ID
+    #[arg(long, help_heading = CONFIRMATION)]
+    dry_run: bool,
+    /// Apply or resume the plan with this ID
+    #[arg(long, value_name = "ID", help_heading = CONFIRMATION)]
+    confirm: Option<String>,
+    /// Do not ask. The plan is then applied only with --confirm
+    #[arg(short, long, help_heading = CONFIRMATION)]
+    yes: bool,
+    /// Only create the keys that no longer exist
+    #[arg(long, help_heading = KEYS)]
+    only_deleted: bool,
+    /// Undo only the changes up to this time
+    #[arg(long, help_heading = KEYS)]
+    until_time: Option<String>,
+    /// Undo only the changes up to and including this revision
+    #[arg(long, help_heading = KEYS)]
+    until_revision: Option<Revision>,
+    /// Also change keys that have or had a lease. They are written without one
+    #[arg(long, help_heading = KEYS)]
+    include_leased: bool,
+    #[command(flatten)]
+    keys: SummaryOptions,
+    /// Write to this prefix instead
+    #[arg(long, help_heading = COPY)]
+    dest_prefix: Option<String>,
+    /// Write to this cluster instead
+    #[arg(long, value_delimiter = ',', help_heading = COPY)]
+    dest_endpoints: Option<Vec<String>>,
+    #[command(flatten, next_help_heading = COPY)]
+    destination: Destination,
+    /// Maximum number of keys per second (0: no limit)
+    #[arg(long, default_value = "10000", help_heading = OTHER)]
+    rate: u64,
+    /// Maximum number of keys per transaction
+    #[arg(long, default_value = "128", help_heading = OTHER)]
+    max_txn_ops: u64,
+    /// Write even if the plan is not known to fit. A full cluster refuses all clients' puts
+    #[arg(long, help_heading = OTHER)]
+    skip_space_check: bool,
+    /// Keep the values here until the undo is complete (default: ~/.local/state/kvorum/undo)
+    #[arg(long, value_name = "PATH", help_heading = OTHER)]
+    rescue_dir: Option<String>,
+}
+
+pub(crate) fn command() -> Command {
+    let usage = "undo <PREFIX> <--to-time=<TIME>|--to-revision=<INT>|--backup=<NAME>>";
+    past_command(usage, "Returns a prefix to an earlier point, or copies it elsewhere", run)
+        .details(
+            "It shows a plan, and asks on a terminal. Elsewhere, it needs --dry-run or --confirm.\n\
+             It writes new revisions in several transactions, so it is not atomic. A key that changed after the\n\
+             plan was made is left alone, and the exit code is then 1.\n\
+             A copy with --dest-prefix or --dest-endpoints needs no time or revision.",
+        )
+        .exact()
+}
+
+async fn run(session: Session, options: Options) -> Result<(), Failure> {
+    let mut context = Context::read(session, options.keys.prefix.value, options.dest_endpoints.is_some())?;
+    let confirmed = confirmation(&options)?;
+    let pace = pace(&options)?;
+    let mut undo = open(&mut context, &options).await?;
     let plan = undo.plan(confirmed).await.map_err(failure)?;
     // An older plan may need the store once more.
     let mut drift = match confirmed {
@@ -29,27 +105,27 @@ pub(crate) async fn run(session: Session) -> Result<(), Failure> {
     finish(&mut undo.source);
     let (destination, space) =
         (undo.destination.name.clone(), safeguards::measure(&mut undo, &plan, &drift).await);
-    let mut view = View::new(&context, &plan, &destination, space);
+    let mut view = View::new(&context, &options.keys, options.include_leased, &plan, &destination, space);
     if !context.is_json {
         view.print_plan(confirmed.is_some(), undo.source.time_of(plan.desired.revision).await)?;
     }
-    let is_interactive = !context.is_json
-        && !context.flags.bool("yes")
-        && std::io::stdin().is_terminal()
-        && std::io::stdout().is_terminal();
-    if confirmed.is_none() && (!is_interactive || context.flags.bool("dry-run") || plan.writes.is_empty()) {
-        return end_unconfirmed(&context, &undo, &view, &plan);
+    let is_interactive =
+        !context.is_json && !options.yes && std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
+    if confirmed.is_none() && (!is_interactive || options.dry_run || plan.writes.is_empty()) {
+        return end_unconfirmed(&context, &options, &undo, &view, &plan);
     }
     let is_saved = safeguards::save_values(&mut undo, &plan);
-    let check_space = |view: &View<'_>| safeguards::check_space(&context, &plan, &view.space, is_saved);
-    check_space(&view)?;
+    let check_space = |undo: &Undo, view: &View<'_>| {
+        safeguards::check_space(undo, &context.advice, &plan, &view.space, is_saved)
+    };
+    check_space(&undo, &view)?;
     if !plan.writes.is_empty() {
         if context.is_json { say(&view.caution()) } else { print(view.caution())? }
     }
     if confirmed.is_none() {
         drift = ask(&mut undo, &plan).await?;
         view.space = safeguards::measure(&mut undo, &plan, &drift).await;
-        check_space(&view)?;
+        check_space(&undo, &view)?;
     }
     let mut report = Report::default();
     let result =
@@ -63,12 +139,12 @@ pub(crate) async fn run(session: Session) -> Result<(), Failure> {
     result.and_then(|()| check_leases(&plan))
 }
 
-fn confirmation(context: &Context) -> Result<Option<PlanId>, Failure> {
-    let (flags, id) = (&context.flags, context.flags.text("confirm"));
-    if flags.changed("confirm") && flags.bool("dry-run") {
+fn confirmation(options: &Options) -> Result<Option<PlanId>, Failure> {
+    let Some(id) = &options.confirm else { return Ok(None) };
+    if options.dry_run {
         return Err(Failure::bad_args("set only one of --dry-run and --confirm"));
     }
-    flags.changed("confirm").then(|| id.parse()).transpose().map_err(|()| {
+    id.parse().map(Some).map_err(|()| {
         Failure::bad_args(format!(
             "--confirm={}: use the plan ID that --dry-run shows",
             text::quote(id.as_bytes())
@@ -76,63 +152,61 @@ fn confirmation(context: &Context) -> Result<Option<PlanId>, Failure> {
     })
 }
 
-fn pace(context: &Context) -> Result<Pace, Failure> {
-    let keys_per_second = Some(context.flags.uint("rate")).filter(|rate| *rate > 0);
-    match context.count("max-txn-ops") {
+fn pace(options: &Options) -> Result<Pace, Failure> {
+    let keys_per_second = Some(options.rate).filter(|rate| *rate > 0);
+    match count(options.max_txn_ops) {
         0 => Err(Failure::bad_args("--max-txn-ops=0: use 1 or more")),
         keys_per_transaction => Ok(Pace { keys_per_second, keys_per_transaction }),
     }
 }
 
-async fn open(context: &mut Context) -> Result<Undo, Failure> {
-    let flags = &context.flags;
-    let destination = match flags.non_empty("dest-prefix") {
+async fn open(context: &mut Context, options: &Options) -> Result<Undo, Failure> {
+    let destination = match options.dest_prefix.as_deref() {
+        Some("") => return Err(Failure::bad_args("--dest-prefix is empty; name a prefix")),
         Some(name) => Keys { name: name.into(), ..context.keys.clone() },
-        None if flags.changed("dest-prefix") => {
-            return Err(Failure::bad_args("--dest-prefix is empty; name a prefix"));
-        }
         None => context.keys.clone(),
     };
-    let is_move = destination != context.keys || flags.changed("dest-endpoints");
-    let (to, until) = (context.point("to")?, context.point("until")?);
-    let backup = flags.changed("backup").then(|| flags.text("backup").to_owned());
+    let is_move = destination != context.keys || options.dest_endpoints.is_some();
+    let to = context.point("to", options.to_revision, &options.to_time)?;
+    let until = context.point("until", options.until_revision, &options.until_time)?;
+    let backup = options.backup.as_deref();
     if backup.is_some() && (to.is_some() || !context.has_store) {
         return Err(Failure::bad_args("--backup needs --store, and replaces --to-revision and --to-time"));
     }
-    if to.is_none() && backup.is_none() && (!is_move || until.is_some() || flags.changed("history")) {
+    if to.is_none() && backup.is_none() && (!is_move || until.is_some() || context.past.history.is_some()) {
         return Err(Failure::bad_args(
             "set --to-revision or --to-time, such as --to-time 10m; `diff` without a point shows the recent deletions",
         ));
     }
-    let filter =
-        Filter { only_deleted: flags.bool("only-deleted"), include_leased: flags.bool("include-leased") };
-    let other_cluster = open_other_cluster(context, &destination).await?;
+    let filter = Filter { only_deleted: options.only_deleted, include_leased: options.include_leased };
+    let other_cluster = open_other_cluster(context, options, &destination).await?;
     let (mut source, keys) = (context.open().await?, context.keys.clone());
     let to = match backup {
-        Some(name) => Point::Revision(source.find_backup(&name).await.map_err(failure)?),
+        Some(name) => Point::Revision(source.find_backup(name).await.map_err(failure)?),
         None => to.unwrap_or(Point::Now),
     };
-    let wording = spell(context, "to", to) + &spell(context, "until", until.unwrap_or(Point::Now));
-    let rescue_dir = safeguards::rescue_dir(&context.flags);
+    let wording =
+        spell("to", &options.to_time, to) + &spell("until", &options.until_time, until.unwrap_or(Point::Now));
+    let rescue_dir = safeguards::rescue_dir(non_empty(&options.rescue_dir));
     Ok(Undo {
         source,
         other_cluster,
         keys,
         destination,
-        is_prefix_explicit: context.flags.changed("prefix"),
+        is_prefix_explicit: options.keys.prefix.given.is_some(),
         to,
         until,
         filter,
         wording,
         rescue_dir,
         rescue_file: None,
-        checks_space: !context.flags.bool("skip-space-check"),
+        checks_space: !options.skip_space_check,
     })
 }
 
 /// Returns a text that is the same whenever the command is repeated.
-fn spell(context: &Context, name: &str, point: Point) -> String {
-    let typed = context.flags.text(&format!("{name}-time"));
+fn spell(name: &str, time: &Option<String>, point: Point) -> String {
+    let typed = time.as_deref().unwrap_or_default();
     match point {
         Point::Now => String::new(),
         Point::Revision(revision) => format!("{name}={revision};"),
@@ -141,21 +215,23 @@ fn spell(context: &Context, name: &str, point: Point) -> String {
     }
 }
 
-async fn open_other_cluster(context: &Context, keys: &Keys) -> Result<Option<Past>, Failure> {
-    let flags = &context.flags;
-    if !flags.changed("dest-endpoints") {
-        let names = ["cacert", "cert", "key", "insecure-transport", "user", "password"];
-        return match names.iter().find(|name| flags.changed(&format!("dest-{name}"))) {
-            Some(name) => Err(Failure::bad_args(format!("--dest-{name} needs --dest-endpoints"))),
+async fn open_other_cluster(
+    context: &Context,
+    options: &Options,
+    keys: &Keys,
+) -> Result<Option<Past>, Failure> {
+    let Some(endpoints) = &options.dest_endpoints else {
+        return match options.destination.find_given() {
+            Some(flag) => Err(Failure::bad_args(format!("{flag} needs --dest-endpoints"))),
             None => Ok(None),
         };
-    }
+    };
     let mut globals = context.globals.clone();
-    (globals.endpoints, globals.security) =
-        (flags.list("dest-endpoints").to_vec(), Security::read_destination(flags)?);
+    globals.endpoints.clone_from(endpoints);
+    globals.security = options.destination.read()?;
     let open = async {
         let client = context.connect(&globals).await?;
-        Past::open(client, keys, None, None, scratch_dir(flags)).await.map_err(failure)
+        Past::open(client, keys, None, None, context.past.store.scratch_dir()).await.map_err(failure)
     };
     open.await
         .map(Some)
@@ -163,24 +239,30 @@ async fn open_other_cluster(context: &Context, keys: &Keys) -> Result<Option<Pas
 }
 
 /// Ends a run that only shows its plan.
-fn end_unconfirmed(context: &Context, undo: &Undo, view: &View<'_>, plan: &Plan) -> Result<(), Failure> {
+fn end_unconfirmed(
+    context: &Context,
+    options: &Options,
+    undo: &Undo,
+    view: &View<'_>,
+    plan: &Plan,
+) -> Result<(), Failure> {
     if context.is_json {
         view.print_json(undo, None)?;
     }
     if plan.writes.is_empty() {
         return check_leases(plan);
     }
-    if safeguards::find_shortage(context, view.space.limits.as_deref()).is_some() {
+    if safeguards::find_shortage(undo, view.space.limits.as_deref()).is_some() {
         warn(&["the plan does not fit. Do not compact yet: confirm it first, which writes no key, keeps the values \
                 safe and shows the next steps".to_owned()]);
-    } else if let Some(cause) = safeguards::explain_unchecked(context, &view.space) {
+    } else if let Some(cause) = safeguards::explain_unchecked(undo, &view.space) {
         warn(&[format!("the plan will be refused, because {cause}")]);
     }
     let advice = format!("repeat the command with --confirm {}", plan.id);
     if !context.is_json {
         print(view.caution())?;
     }
-    match context.flags.bool("dry-run") {
+    match options.dry_run {
         true if context.is_json => Ok(()),
         true => print(format!("To apply the plan, {advice} in place of --dry-run.\n")),
         false => Err(Failure::failed(format!("nothing was written; to apply the plan, {advice}"))),

@@ -5,20 +5,19 @@ use std::path::PathBuf;
 
 use kvorum_undo::{Drift, Plan, Raise, Space, SpaceCheck, Undo};
 
-use super::Context;
+use super::advice::Advice;
 use crate::base::fail::Failure;
-use crate::base::flags::Flags;
 use crate::base::screen;
 use crate::base::stderr::{say, warn};
 use crate::base::text::shell_word;
 
-pub(super) fn rescue_dir(flags: &Flags) -> Option<PathBuf> {
+pub(super) fn rescue_dir(given: Option<&str>) -> Option<PathBuf> {
     let candidates = [
         std::env::var_os("XDG_STATE_HOME").map(PathBuf::from),
         std::env::home_dir().map(|home| home.join(".local/state")),
     ];
     let state = candidates.into_iter().flatten().find(|path| path.is_absolute());
-    flags.non_empty("rescue-dir").map(PathBuf::from).or(state.map(|state| state.join("kvorum/undo")))
+    given.map(PathBuf::from).or(state.map(|state| state.join("kvorum/undo")))
 }
 
 fn add_warning(undo: &mut Undo, warning: String) {
@@ -70,18 +69,19 @@ pub(super) fn describe(space: &Space) -> String {
     format!("needs about {needed} of the {}, which has {free} free", space.limit)
 }
 
-pub(super) fn find_shortage<'a>(context: &Context, limits: Option<&'a [Space]>) -> Option<&'a Space> {
-    let shortages = limits?.iter().filter(|space| !space.fits && !context.flags.bool("skip-space-check"));
+/// Returns `None` if the user has skipped the check.
+pub(super) fn find_shortage<'a>(undo: &Undo, limits: Option<&'a [Space]>) -> Option<&'a Space> {
+    let shortages = limits?.iter().filter(|space| !space.fits && undo.checks_space);
     // Raising a tenant's limit would not help in a full cluster.
     shortages.min_by_key(|space| space.raise.is_some())
 }
 
 /// Returns why unchecked members block the plan, and what to do.
-pub(super) fn explain_unchecked(context: &Context, check: &SpaceCheck) -> Option<String> {
-    if !check.needs_override || context.flags.bool("skip-space-check") {
+pub(super) fn explain_unchecked(undo: &Undo, check: &SpaceCheck) -> Option<String> {
+    if !check.needs_override || !undo.checks_space {
         return None;
     }
-    let flag = if context.flags.changed("dest-endpoints") { "--dest-endpoints" } else { "--endpoints" };
+    let flag = if undo.other_cluster.is_some() { "--dest-endpoints" } else { "--endpoints" };
     Some(format!(
         "the undo is not known to fit {}. Make sure that each member runs and that {flag} reaches it, or add \
          --skip-space-check to accept the risk of a NOSPACE alarm",
@@ -90,11 +90,11 @@ pub(super) fn explain_unchecked(context: &Context, check: &SpaceCheck) -> Option
 }
 
 /// A compaction would discard the history of the other tenants, so this never advises one.
-fn advise_raise(context: &Context, Raise { tenant, setting }: &Raise, repeat: &str) -> String {
+fn advise_raise(commands: &Advice, Raise { tenant, setting }: &Raise, repeat: &str) -> String {
     let name = shell_word(tenant.name.as_bytes());
     let set = |flags: String| match tenant.name.starts_with('-') {
-        true => format!("{} -- {name}", context.suggest(&format!("tenant set {flags}"))),
-        false => context.suggest(&format!("tenant set {name} {flags}")),
+        true => format!("{} -- {name}", commands.suggest(&format!("tenant set {flags}"))),
+        false => commands.suggest(&format!("tenant set {name} {flags}")),
     };
     let how = if tenant.managed {
         "in spec.tenants, because the operator would revert this command"
@@ -118,23 +118,24 @@ fn advise_raise(context: &Context, Raise { tenant, setting }: &Raise, repeat: &s
 /// Refuses a plan that does not fit, or that unchecked members block.
 /// It advises a compaction only if that cannot lose the values.
 pub(super) fn check_space(
-    context: &Context,
+    undo: &Undo,
+    commands: &Advice,
     plan: &Plan,
     check: &SpaceCheck,
     is_saved: bool,
 ) -> Result<(), Failure> {
     let repeat = format!("repeat the command with --confirm {}", plan.id);
-    let Some(space) = find_shortage(context, check.limits.as_deref()) else {
-        let Some(cause) = explain_unchecked(context, check) else { return Ok(()) };
+    let Some(space) = find_shortage(undo, check.limits.as_deref()) else {
+        let Some(cause) = explain_unchecked(undo, check) else { return Ok(()) };
         return Err(Failure::failed(format!("nothing was written, because {cause}. Then {repeat}")));
     };
     let mut advice = match (&space.raise, is_saved) {
-        (Some(raise), _) => advise_raise(context, raise, &repeat),
+        (Some(raise), _) => advise_raise(commands, raise, &repeat),
         (None, true) => format!(
             "Raise that limit, or free the space of deleted and replaced values with these commands. This plan's values \
              are safe, but they discard all other history:\n  {}\n  {}\nThen {repeat}",
-            context.suggest(&format!("compaction --physical {}", plan.compaction_limit())),
-            context.suggest("defrag --cluster --command-timeout=10m"),
+            commands.suggest(&format!("compaction --physical {}", plan.compaction_limit())),
+            commands.suggest("defrag --cluster --command-timeout=10m"),
         ),
         (None, false) => format!(
             "Do not compact, because only the cluster's history has the values. Raise that limit or set --rescue-dir, and {repeat}"
