@@ -161,10 +161,7 @@ async fn back(mut session: Session, options: BackOptions) -> Result<(), Failure>
         crate::kvorum::tenant::warnings::before_return(&migration.target).await;
         migration.return_to_source(options).await
     };
-    let mut status = perform(&session, work).await?;
-    // A target before Kvorum 0.5 does not report the direction.
-    status.switch.iter_mut().for_each(|switch| switch.returned = true);
-    print_status(&session, status)
+    run_step(&session, work).await
 }
 
 #[derive(clap::Args)]

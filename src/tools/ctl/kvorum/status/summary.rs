@@ -286,13 +286,6 @@ impl Summary {
                 ));
             }
         }
-        if states().any(|state| is_running(state) && state.verdict.is_none()) {
-            warnings.push(
-                "Members before Kvorum 0.6 may be damaged or stalled although they are in sync. Upgrade them, or use \
-                 the kvorumctl of their release."
-                    .to_owned(),
-            );
-        }
         let migrations = || probes.iter().filter_map(|probe| probe.migration.as_ref());
         if let Some(Err(error)) = migrations().min_by_key(|result| result.is_err()) {
             warnings

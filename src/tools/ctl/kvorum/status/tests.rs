@@ -356,12 +356,6 @@ fn a_damaged_member_and_past_repairs_are_shown() {
 }
 
 #[test]
-fn a_member_without_a_verdict_causes_a_warning() {
-    let summary = summarize(|survey| survey.probes[2].state.as_mut().unwrap().verdict = None);
-    assert!(summary.warnings[0].starts_with("Members before Kvorum 0.6"), "{:?}", summary.warnings);
-}
-
-#[test]
 fn a_member_that_has_stepped_aside_needs_free_space() {
     let summary =
         summarize(|survey| survey.probes[2].state.as_mut().unwrap().verdict = Some(Cause::VolumeFull.into()));

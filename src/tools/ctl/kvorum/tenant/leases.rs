@@ -1,13 +1,13 @@
 //! `tenant leases`: lists a tenant's leases, or revokes those that hold only its own keys.
 
 use futures::{StreamExt, TryStreamExt, stream};
-use kvorum_client::{Client, Code, Error};
+use kvorum_client::{Client, Code};
 use kvorum_proto::etcdserverpb::LeaseRevokeRequest;
 use kvorum_proto::kvorumpb::{TenantLease, TenantLeasesRequest};
 use serde_json::{Value, json};
 
-use super::connect;
 use super::output::key_text;
+use super::{connect, failure};
 use crate::base::command::{Command, online_with};
 use crate::base::fail::Failure;
 use crate::base::screen;
@@ -90,13 +90,4 @@ fn table(leases: &[TenantLease]) -> String {
         ]
     });
     screen::table(&Vec::from_iter([heads].into_iter().chain(rows))).join("\n") + "\n"
-}
-
-fn failure(error: Error) -> Failure {
-    match error.code() {
-        Some(Code::Unimplemented) => {
-            Failure::failed("tenant leases needs Kvorum 0.6 or later; upgrade all members")
-        }
-        _ => error.into(),
-    }
 }

@@ -186,7 +186,9 @@ fn print_one(status: &TenantStatus, is_json: bool) -> Result<(), Failure> {
 
 fn failure(error: Error) -> Failure {
     match error.code() {
-        Some(Code::Unimplemented) => Failure::failed("tenants need Kvorum 0.5 or later; upgrade all members"),
+        Some(Code::Unimplemented) => {
+            Failure::failed("the endpoint does not run Kvorum, so it has no tenants; check --endpoints")
+        }
         _ => error.into(),
     }
 }

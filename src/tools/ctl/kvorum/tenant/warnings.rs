@@ -18,7 +18,7 @@ const LIST_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) const NOT_SAVED: &str = "snapshots hold no tenant limits; use `kvorumctl backup save`, or keep the script \
      that `kvorumctl tenant list --commands` prints";
 
-/// Lists the tenants without a quorum. etcd and Kvorum 0.4 have none.
+/// Lists the tenants without a quorum. etcd has none.
 pub(crate) async fn list_locally(client: &Client, permitted_only: bool) -> Result<Vec<TenantStatus>, Error> {
     let client = client.clone().patient(false).with_call_timeout(LIST_TIMEOUT);
     match client.call(&TenantListRequest { serializable: true, permitted_only }).await {

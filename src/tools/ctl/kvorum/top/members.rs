@@ -47,7 +47,7 @@ impl Missing {
         let is_denied = error.is_denied() || error.kind() == ErrorKind::InvalidToken;
         let reason = match error.kind() {
             ErrorKind::Timeout => "no response in time".to_owned(),
-            ErrorKind::Unimplemented => "it does not run Kvorum 0.3 or later".to_owned(),
+            ErrorKind::Unimplemented => "it does not run Kvorum".to_owned(),
             _ => describe(error),
         };
         Missing { reason, is_denied }
