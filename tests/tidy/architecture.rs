@@ -87,9 +87,6 @@ const RULES: &[Rule] = &[
             "server/daemon/server/memory_limit.rs",
             "shared/client/names/",
             "tools/bench/",
-            "tools/ctl/kvorum/bench/cpu.rs",
-            "tools/ctl/etcdctl/child/tree.rs",
-            "tools/ctl/base/interrupt.rs",
             // These read files that Kvorum has written, or return a Secret's bytes.
             "operator/reconciler/platform/local/",
             "tools/backup/drill/throwaway.rs",

@@ -23,11 +23,7 @@ impl Interrupt {
 
     /// Also catches the loss of the terminal, unless the process ignores that, as under `nohup`.
     pub(crate) fn with_hangup(self) -> Result<Interrupt, Failure> {
-        let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-        let mask = status
-            .lines()
-            .find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
-        let hangup = mask.filter(|mask| mask & 1 == 0).map(|_| signal(SignalKind::hangup())).transpose()?;
+        let hangup = receives_hangup().then(|| signal(SignalKind::hangup())).transpose()?;
         Ok(Interrupt { hangup, ..self })
     }
 
@@ -49,4 +45,16 @@ impl Interrupt {
             () = self.wait() => Err(Failure::failed("context canceled")),
         }
     }
+}
+
+/// Returns whether the process is known not to ignore SIGHUP, which is the lowest bit of the mask.
+#[cfg(target_os = "linux")]
+fn receives_hangup() -> bool {
+    let status = procfs::process::Process::myself().and_then(|process| process.status());
+    status.is_ok_and(|status| status.sigign & 1 == 0)
+}
+
+#[cfg(not(target_os = "linux"))]
+fn receives_hangup() -> bool {
+    false
 }

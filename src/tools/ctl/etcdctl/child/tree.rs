@@ -73,7 +73,6 @@ impl Tree<'_> {
     }
 }
 
-#[derive(Debug, PartialEq, Eq)]
 struct Process {
     id: u32,
     parent: u32,
@@ -85,40 +84,43 @@ impl Process {
     fn is(&self, other: &Process) -> bool {
         self.id == other.id && self.start_time == other.start_time
     }
-
-    /// Parses `/proc/PID/stat`. Returns `None` for a process that has exited.
-    fn parse(stat: &str) -> Option<Process> {
-        let (id, _) = stat.split_once(' ')?;
-        // The name is in parentheses, and may contain anything.
-        let fields: Vec<&str> = stat.rsplit_once(')')?.1.split_whitespace().collect();
-        if matches!(*fields.first()?, "Z" | "X") {
-            return None;
-        }
-        Some(Process {
-            id: id.parse().ok()?,
-            parent: fields.get(1)?.parse().ok()?,
-            start_time: fields.get(19)?.parse().ok()?,
-        })
-    }
 }
 
+#[cfg(target_os = "linux")]
 fn running_processes() -> impl Iterator<Item = Process> {
-    let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
-    entries.filter_map(|entry| {
-        let id: u32 = entry.file_name().to_str()?.parse().ok()?;
-        Process::parse(&String::from_utf8_lossy(&std::fs::read(format!("/proc/{id}/stat")).ok()?))
+    let processes = procfs::process::all_processes().into_iter().flatten();
+    let stats = processes.filter_map(|process| process.ok()?.stat().ok());
+    // A zombie has exited.
+    stats.filter(|stat| !matches!(stat.state, 'Z' | 'X')).map(|stat| Process {
+        id: stat.pid.cast_unsigned(),
+        parent: stat.ppid.cast_unsigned(),
+        start_time: stat.starttime,
     })
 }
 
+#[cfg(not(target_os = "linux"))]
+fn running_processes() -> impl Iterator<Item = Process> {
+    std::iter::empty()
+}
+
+#[cfg(target_os = "linux")]
 #[cfg(test)]
 mod tests {
+    use std::process::{Command, Stdio};
+
+    use rustix::process::{WaitId, WaitIdOptions, waitid};
+
     use super::*;
 
     #[test]
-    fn a_name_cannot_pass_for_other_fields_and_a_zombie_has_exited() {
-        let stat =
-            |state| format!("7 (a) R 1 (b) {state} 5 7 7 0 -1 4194304 90 0 0 0 0 0 0 0 20 0 1 0 1234 0 0");
-        assert_eq!(Process::parse(&stat('S')), Some(Process { id: 7, parent: 5, start_time: 1234 }));
-        assert_eq!(Process::parse(&stat('Z')), None);
+    fn a_child_is_listed_with_its_parent_until_it_is_a_zombie() {
+        let mut child = Command::new("cat").stdin(Stdio::piped()).spawn().unwrap();
+        let id = child.id();
+        let parent = || running_processes().find(|process| process.id == id).map(|process| process.parent);
+        assert_eq!(parent(), Some(std::process::id()));
+        drop(child.stdin.take());
+        waitid(WaitId::Pid(Pid::from_child(&child)), WaitIdOptions::EXITED | WaitIdOptions::NOWAIT).unwrap();
+        assert_eq!(parent(), None);
+        child.wait().unwrap();
     }
 }

@@ -3,7 +3,6 @@
 //! On a system without `/proc`, such as macOS, no server is found and its CPU time is unknown.
 
 use std::collections::HashSet;
-use std::fs;
 use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
@@ -27,7 +26,7 @@ pub struct Used {
 
 impl Usage {
     pub fn now(servers: &[u32]) -> Usage {
-        let times: Vec<_> = servers.iter().filter_map(|pid| time_of(&pid.to_string())).collect();
+        let times: Vec<_> = servers.iter().filter_map(|pid| time_of(*pid)).collect();
         Usage { servers: times.iter().sum(), count: times.len(), own: own_time() }
     }
 
@@ -40,52 +39,49 @@ impl Usage {
     }
 }
 
-/// Asks the system for this process's time if there is no `/proc`.
 fn own_time() -> Duration {
-    let clock = || Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).unwrap_or_default();
-    time_of("self").unwrap_or_else(clock)
+    Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).unwrap_or_default()
 }
 
-fn time_of(pid: &str) -> Option<Duration> {
-    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    // The program's name, in brackets, may hold spaces.
-    let fields: Vec<_> = stat.rsplit_once(')')?.1.split_whitespace().collect();
-    let ticks = fields.get(11)?.parse::<u64>().ok()? + fields.get(12)?.parse::<u64>().ok()?;
-    Some(Duration::from_nanos(ticks * 1_000_000_000 / rustix::param::clock_ticks_per_second()))
+#[cfg(target_os = "linux")]
+fn time_of(pid: u32) -> Option<Duration> {
+    let stat = procfs::process::Process::new(pid.cast_signed()).ok()?.stat().ok()?;
+    Some(Duration::from_nanos((stat.utime + stat.stime) * 1_000_000_000 / procfs::ticks_per_second()))
+}
+
+#[cfg(not(target_os = "linux"))]
+fn time_of(_: u32) -> Option<Duration> {
+    None
 }
 
 /// Processes of this machine that listen on the ports of these endpoints; those of other users stay hidden.
 pub(super) fn listeners<'a>(endpoints: impl Iterator<Item = &'a str>) -> Vec<u32> {
-    let ports: HashSet<u16> = endpoints.filter_map(host_and_port).map(|(_, port)| port).collect();
-    let sockets: HashSet<String> = ["/proc/net/tcp", "/proc/net/tcp6"]
-        .iter()
-        .filter_map(|table| fs::read_to_string(table).ok())
-        .flat_map(|table| {
-            table.lines().skip(1).filter_map(|line| listening(line, &ports)).collect::<Vec<_>>()
-        })
-        .collect();
-    let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
-    let mut found: Vec<u32> = processes
-        .filter_map(|entry| entry.file_name().to_str()?.parse().ok())
-        .filter(|pid| holds_one_of(*pid, &sockets))
-        .collect();
+    let mut found = find_listeners(&endpoints.filter_map(host_and_port).map(|(_, port)| port).collect());
     found.sort_unstable();
     found
 }
 
-/// The inode of a listening socket on one of the ports.
-fn listening(line: &str, ports: &HashSet<u16>) -> Option<String> {
-    const LISTEN: &str = "0A";
-    let fields: Vec<_> = line.split_whitespace().collect();
-    let (_, port) = fields.get(1)?.rsplit_once(':')?;
-    let ours = ports.contains(&u16::from_str_radix(port, 16).ok()?) && *fields.get(3)? == LISTEN;
-    ours.then(|| format!("socket:[{}]", fields.get(9).unwrap_or(&"")))
+#[cfg(target_os = "linux")]
+fn find_listeners(ports: &HashSet<u16>) -> Vec<u32> {
+    use procfs::net::{TcpState, tcp, tcp6};
+    use procfs::process::{FDTarget, Process, all_processes};
+
+    let sockets = [tcp(), tcp6()].into_iter().flatten().flatten();
+    let inodes: HashSet<u64> = sockets
+        .filter(|socket| socket.state == TcpState::Listen && ports.contains(&socket.local_address.port()))
+        .map(|socket| socket.inode)
+        .collect();
+    let listens = |process: &Process| {
+        let mut files = process.fd().into_iter().flatten().flatten();
+        files.any(|file| matches!(file.target, FDTarget::Socket(inode) if inodes.contains(&inode)))
+    };
+    let processes = all_processes().into_iter().flatten().flatten();
+    processes.filter(listens).map(|process| process.pid.cast_unsigned()).collect()
 }
 
-fn holds_one_of(pid: u32, sockets: &HashSet<String>) -> bool {
-    let open = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
-    open.filter_map(|entry| fs::read_link(entry.path()).ok())
-        .any(|target| target.to_str().is_some_and(|target| sockets.contains(target)))
+#[cfg(not(target_os = "linux"))]
+fn find_listeners(_: &HashSet<u16>) -> Vec<u32> {
+    Vec::new()
 }
 
 /// Host and port of an endpoint such as `http://10.0.0.1:2379`.

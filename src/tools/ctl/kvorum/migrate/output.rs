@@ -12,12 +12,9 @@ use crate::base::stdout::print;
 
 pub(super) fn command_line(session: &Session, verb: &str, arguments: &str) -> String {
     let options: SourceOptions = session.options();
-    let is_plain = |path: &str| path.chars().all(|char| char.is_alphanumeric() || "/._-".contains(char));
-    let file = match non_empty(&options.config_file) {
-        Some(path) if is_plain(path) => format!(" --config-file={path}"),
-        Some(path) => format!(" --config-file='{}'", path.replace('\'', r"'\''")),
-        None => String::new(),
-    };
+    // Only a NUL byte cannot be quoted, and no argument has one.
+    let path = non_empty(&options.config_file).and_then(|path| shlex::try_quote(path).ok());
+    let file = path.map(|path| format!(" --config-file={path}")).unwrap_or_default();
     format!("kvorumctl migrate {verb}{file} {arguments}").trim_end().to_owned()
 }
 
