@@ -138,6 +138,12 @@ const RULES: &[Rule] = &[
         except: &[],
     },
     Rule {
+        message: "only the offline commands of kvorumctl may use the bootstrap crate",
+        patterns: &["kvorum_bootstrap"],
+        within: &["tools/ctl/"],
+        except: &["tools/ctl/offline/"],
+    },
+    Rule {
         message: "the RPC layer must not depend on the code that starts it",
         patterns: &["crate::server"],
         within: &["server/daemon/rpc/"],

@@ -9,6 +9,7 @@ const RAFT: &str = "server/raft/";
 const BOOTSTRAP: &str = "server/bootstrap/";
 const PLANNER: &str = "operator/planner/";
 const BACKUP: &str = "tools/backup/";
+const CTL: &str = "tools/ctl/";
 const CYCLE_FILES_MAX: usize = 5;
 
 /// The modules that the planner's observed state may import. None of them makes a decision.
@@ -90,6 +91,9 @@ const BACKUP_LAYERS: &[&str] = &[
     "past",
 ];
 
+/// The same for kvorumctl.
+const CTL_LAYERS: &[&str] = &["base", "etcdctl", "kvorum", "offline", "tree"];
+
 /// The same for the daemon crate, with the modules of the API one by one. `mod` stands for a directory's own file.
 const DAEMON_LAYERS: &[&str] = &[
     "permissions",
@@ -165,7 +169,7 @@ type Module = Vec<String>;
 type Graph = BTreeMap<Module, BTreeSet<Module>>;
 
 fn module_of(file: &Source) -> Module {
-    let path = [DAEMON, RAFT, BOOTSTRAP, PLANNER, BACKUP]
+    let path = [DAEMON, RAFT, BOOTSTRAP, PLANNER, BACKUP, CTL]
         .iter()
         .fold(file.path.trim_end_matches(".rs"), |path, root| path.trim_start_matches(root));
     path.split('/').filter(|part| !["lib", "mod"].contains(part)).map(str::to_owned).collect()
@@ -259,7 +263,7 @@ fn largest_cycle(graph: &Graph) -> Vec<String> {
 
 #[test]
 fn no_import_cycle_is_large() {
-    for directory in [RAFT, BOOTSTRAP, PLANNER] {
+    for directory in [RAFT, BOOTSTRAP, PLANNER, CTL] {
         let cycle = largest_cycle(&crate_graph(directory));
         assert!(!cycle.is_empty(), "no file matches src/{directory}");
         assert!(
@@ -300,6 +304,11 @@ fn the_parts_of_the_bootstrap_crate_import_only_lower_layers() {
 #[test]
 fn the_parts_of_the_backup_crate_import_only_lower_layers() {
     assert_layered(BACKUP, BACKUP_LAYERS);
+}
+
+#[test]
+fn the_parts_of_kvorumctl_import_only_lower_layers() {
+    assert_layered(CTL, CTL_LAYERS);
 }
 
 #[test]

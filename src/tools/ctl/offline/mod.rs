@@ -1,4 +1,4 @@
-//! The commands that work on snapshot files and data directories. Only these use the server's crates.
+//! The commands that work on snapshot files and data directories. Only these use the bootstrap crate.
 
 pub(crate) mod convert;
 pub(crate) mod etcdutl;
