@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::io::Write;
 use std::time::Duration;
 
 use kvorum::proto::etcdserverpb as pb;
@@ -64,6 +65,10 @@ fn each_check_finds_its_error() {
         soak.programs.archiver = soak.backups.start_archiver();
         soak.backups.window(soak.mark().await).await.unwrap();
 
+        // A program panics after the last step.
+        let mut log = fs::File::options().append(true).open(&soak.backups.archiver_log).unwrap();
+        log.write_all(b"thread 'main' panicked: no leader\n").unwrap();
+
         let failed = BTreeSet::from_iter(soak.finish().await.into_iter().map(|(check, _)| check));
         let checks = [
             Check::History,
@@ -77,6 +82,7 @@ fn each_check_finds_its_error() {
             Check::Window,
             Check::Restores,
             Check::Warnings,
+            Check::Panics,
             Check::Growth(MemoryKib),
             Check::Growth(Descriptors),
             Check::Growth(Files),

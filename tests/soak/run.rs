@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum::api::{ConditionReason, ConditionType};
-use kvorum::client::{Client, KeepAlive};
+use kvorum::client::{Client, Error, KeepAlive};
 use kvorum_core::types::{LeaseId, Release, Revision};
 use kvorum_testkit::call::retry;
 use kvorum_testkit::context::{TestContext, seed_or};
@@ -34,6 +34,8 @@ use crate::workload::{self, Watcher};
 const MEMBERS_MAX: f64 = 44.0;
 /// Below `spec.replacement.maxPerHour`.
 const REPLACEMENTS_PER_HOUR: usize = 14;
+/// A fault may fail ten requests of each of the load's three clients.
+const FAILED_REQUESTS_MAX: usize = 30;
 /// Ready must hold for this long, because the status lags behind a fault.
 const READY_FOR: Duration = Duration::from_secs(4);
 const READY_TIMEOUT: Duration = Duration::from_secs(180);
@@ -51,6 +53,7 @@ pub(crate) enum Check {
     Window,
     Restores,
     Warnings,
+    Panics,
     Growth(Resource),
 }
 
@@ -66,6 +69,8 @@ pub(crate) struct Soak<'a> {
     replacements: Vec<Instant>,
     faults: usize,
     steps: usize,
+    /// The most requests that have failed in one step.
+    failed_requests_peak: usize,
     load: Option<Load>,
     gateway: Arc<GatewayClient>,
     logs: Logs,
@@ -112,6 +117,7 @@ impl<'a> Soak<'a> {
             replacements: Vec::new(),
             faults: 0,
             steps: 0,
+            failed_requests_peak: 0,
             load: Some(workload::start_load(&access)),
             gateway: GatewayClient::start(&access),
             logs: Logs::default(),
@@ -302,12 +308,13 @@ impl<'a> Soak<'a> {
     /// Checks the failed requests and the warnings since the last call.
     fn check_quiet(&mut self, disturbance: Disturbance) {
         let errors = self.load.as_ref().unwrap().take_errors();
-        self.record(Check::Requests, holds(errors.is_empty() || disturbance == Disturbance::Fault, &errors));
+        self.failed_requests_peak = self.failed_requests_peak.max(errors.len());
+        self.record(Check::Requests, check_failed_requests(&errors, disturbance));
         self.follow_logs();
         let earlier_failures = self.failures.len();
-        for warning in self.logs.take_unexpected(disturbance) {
-            self.record(Check::Warnings, Err(warning));
-        }
+        let findings = self.logs.take_findings(disturbance);
+        findings.panics.into_iter().for_each(|panic| self.record(Check::Panics, Err(panic)));
+        findings.warnings.into_iter().for_each(|warning| self.record(Check::Warnings, Err(warning)));
         if self.failures.len() > earlier_failures {
             self.ctx.note(&format!("the logs of this step:\n{}", self.logs.last_step));
         }
@@ -344,6 +351,13 @@ impl<'a> Soak<'a> {
         for revision in [first, self.draw_revision().min(end), end] {
             self.record(Check::Restores, self.backups.check_restore(revision, &self.watchers[0]).await);
         }
+        self.ctx.note(&format!(
+            "the most in one step: {} failed requests, and the warnings {:?}",
+            self.failed_requests_peak, self.logs.peaks
+        ));
+        for panic in self.logs.take_findings(Disturbance::None).panics {
+            self.record(Check::Panics, Err(panic));
+        }
         self.ctx.note(&format!("{:?}", Vec::from_iter(self.samples.medians())));
         let leaks = self
             .samples
@@ -370,6 +384,12 @@ impl<'a> Soak<'a> {
             }
         }
     }
+}
+
+/// Only a fault may fail requests: a few, and with errors after which a client tries again.
+fn check_failed_requests(errors: &[Error], disturbance: Disturbance) -> Result<(), String> {
+    let count_max = if disturbance == Disturbance::Fault { FAILED_REQUESTS_MAX } else { 0 };
+    holds(errors.len() <= count_max && errors.iter().all(Error::may_retry_read), errors)
 }
 
 async fn run_command(
@@ -399,4 +419,15 @@ fn is_settled(local: &LocalCluster, manifest: &Manifest, generation: i64) -> Res
         && manifest.replaced.as_deref().is_none_or(|member| !voters.contains(member))
         && local.processes().keys().eq(voters);
     if is_settled { Ok(()) } else { Err(serde_json::to_string(&status).unwrap()) }
+}
+
+#[test]
+fn a_fault_excuses_only_a_few_transient_errors() {
+    let timeout = || Error::Deadline { after: Duration::from_secs(10), last: None, is_sent: true };
+    let timeouts = |count| Vec::from_iter(std::iter::repeat_with(timeout).take(count));
+    assert!(check_failed_requests(&[], Disturbance::None).is_ok());
+    assert!(check_failed_requests(&timeouts(1), Disturbance::PlannedRestart).is_err());
+    assert!(check_failed_requests(&timeouts(FAILED_REQUESTS_MAX), Disturbance::Fault).is_ok());
+    assert!(check_failed_requests(&timeouts(FAILED_REQUESTS_MAX + 1), Disturbance::Fault).is_err());
+    assert!(check_failed_requests(&[Error::TooLarge { size: 2, limit: 1 }], Disturbance::Fault).is_err());
 }
