@@ -12,12 +12,13 @@ mod site;
 mod stores;
 mod swaps;
 
+use std::collections::BTreeSet;
 use std::io::Write;
 use std::time::Instant;
 
 use kvorum_api::{OnDrain, RecoveryPolicy, RetentionPolicy};
 
-use self::moves::Span;
+use self::moves::{FaultClass, Span};
 use self::search::{Exploration, Paths};
 use super::exports::{Since, restored};
 use super::model::{Target, World};
@@ -37,6 +38,9 @@ struct Budget {
 struct Bounds {
     scope: Scope,
     max: Budget,
+    /// If set, the fault that uses up `max.faults` is of this class. A path has at most one such fault, so one
+    /// exploration for each class covers the same paths as an unrestricted one.
+    last_fault: Option<FaultClass>,
 }
 
 /// What the faults affect.
@@ -137,11 +141,11 @@ fn coarse(mut world: World) -> World {
 }
 
 fn explore_from(world: World, scope: Scope, budget: Budget) {
-    explore_by(Paths::First, [world], Bounds { scope, max: budget });
+    explore_by(Paths::First, [world], Bounds { scope, max: budget, last_fault: None });
 }
 
 /// Explores from all `worlds` in one search, so that they share states. They must differ only in what has happened.
-fn explore_by<const N: usize>(paths: Paths, mut worlds: [World; N], bounds: Bounds) {
+fn explore_by<const N: usize>(paths: Paths, mut worlds: [World; N], bounds: Bounds) -> Exploration {
     for world in &mut worlds {
         world.freeze_clock();
         world.spec.replacement.max_per_hour = 2;
@@ -164,12 +168,13 @@ fn explore_by<const N: usize>(paths: Paths, mut worlds: [World; N], bounds: Boun
         exploration.transitions,
         start.elapsed().as_secs()
     );
+    exploration
 }
 
 /// Expands a state along every path to it, to check that states with equal keys behave the same.
 /// The other explorations rely on that to expand each state only once.
 fn check_state_keys(world: World, scope: Scope, budget: Budget) {
-    explore_by(Paths::Every, [world], Bounds { scope, max: budget });
+    explore_by(Paths::Every, [world], Bounds { scope, max: budget, last_fault: None });
 }
 
 /// Cordons, drains and loses the nodes of a three-member cluster.
@@ -231,6 +236,26 @@ fn five_members() {
 #[test]
 fn state_keys_of_three_members() {
     check_state_keys(World::new(3), Scope::Members, FAULT_RACE);
+}
+
+#[test]
+fn the_pieces_of_a_split_exploration_reach_the_states_of_the_whole() {
+    let cases = [
+        (settled(3), Scope::Members, FAULT),
+        (settled(1), Scope::Members, TWO_FAULTS_RACE),
+        (under_writes(1, RecoveryPolicy::Automatic), Scope::QuorumLoss, TWO_FAULTS_RACE),
+    ];
+    let classes = [FaultClass::Pod, FaultClass::Volume, FaultClass::Node, FaultClass::Network];
+    for (world, scope, max) in cases {
+        let states = |last_fault| -> BTreeSet<_> {
+            explore_by(Paths::First, [world.clone()], Bounds { scope, max, last_fault }).keys().collect()
+        };
+        let whole = states(None);
+        let pieces = classes.map(Some).map(states);
+        assert!(pieces.iter().any(|piece| piece.len() < whole.len()), "{scope:?}: no piece is smaller");
+        let union = BTreeSet::from_iter(pieces.into_iter().flatten());
+        assert_eq!(union.symmetric_difference(&whole).count(), 0, "{scope:?}, {max:?}");
+    }
 }
 
 #[test]

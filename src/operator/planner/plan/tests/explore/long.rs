@@ -22,6 +22,25 @@ macro_rules! part {
     };
 }
 
+/// Declares one search that takes about an hour, as one piece for each [`FaultClass`]. See [`Bounds::last_fault`].
+/// Add a new one to `SPLIT_EXPLORATIONS` in make/parts.mk.
+macro_rules! split_part {
+    ($part:ident, $worlds:expr, $scope:expr, $max:expr) => {
+        mod $part {
+            use super::*;
+
+            fn explore_piece(class: FaultClass) {
+                explore_by(Paths::First, $worlds, Bounds { scope: $scope, max: $max, last_fault: Some(class) });
+            }
+
+            part!(pod { last_fault: explore_piece(FaultClass::Pod); });
+            part!(volume { last_fault: explore_piece(FaultClass::Volume); });
+            part!(node { last_fault: explore_piece(FaultClass::Node); });
+            part!(network { last_fault: explore_piece(FaultClass::Network); });
+        }
+    };
+}
+
 fn explore_coarse_quorum_loss(replicas: i32, policy: RecoveryPolicy, budget: Budget) {
     explore_from(coarse(under_writes(replicas, policy)), Scope::QuorumLoss, budget);
 }
@@ -38,23 +57,15 @@ part!(small {
     state_keys_in_quorum_loss: check_state_keys(under_writes(2, Automatic), Scope::QuorumLoss, FAULT_RACE);
 });
 
-part!(three {
-    full_budget: explore(3, Scope::Members, FULL);
-});
+split_part!(three, [World::new(3)], Scope::Members, FULL);
 
 part!(five {
     with_an_edit: explore(5, Scope::Members, FAULT_EDIT_RACE);
     with_two_faults: explore(5, Scope::Members, TWO_FAULTS_RACE);
 });
 
-part!(five_full {
-    // One search, because a new cluster reaches many of the states of a running one.
-    running_and_new: explore_by(
-        Paths::First,
-        [settled(5), World::new(5)].map(coarse),
-        Bounds { scope: Scope::Members, max: FULL },
-    );
-});
+// Both worlds are in one search, because a new cluster reaches many of the states of a running one.
+split_part!(five_full, [settled(5), World::new(5)].map(coarse), Scope::Members, FULL);
 
 part!(nodes {
     no_spare_volume: explore_from(site::without_a_spare_volume(), Scope::Site, FAULT_EDIT);
@@ -75,13 +86,9 @@ part!(loss_small {
     three_members_two_faults_manual: explore_coarse_quorum_loss(3, Manual, TWO_FAULTS);
 });
 
-part!(loss_automatic {
-    three_members_two_faults: explore_coarse_quorum_loss(3, Automatic, TWO_FAULTS);
-});
+split_part!(loss_automatic, [coarse(under_writes(3, Automatic))], Scope::QuorumLoss, TWO_FAULTS);
 
-part!(loss_confirm {
-    three_members_two_faults: explore_coarse_quorum_loss(3, Confirm, TWO_FAULTS);
-});
+split_part!(loss_confirm, [coarse(under_writes(3, Confirm))], Scope::QuorumLoss, TWO_FAULTS);
 
 part!(loss_five {
     one_fault: explore_coarse_quorum_loss(5, Automatic, FAULT);

@@ -82,6 +82,30 @@ pub(super) enum Fault {
     StatusLost,
 }
 
+/// Divides the faults among the pieces of a long exploration. A class names no member, because each piece may expand
+/// another of the worlds that differ only in the order of their members.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum FaultClass {
+    Volume,
+    Network,
+    /// A member's node is lost, or the operator fails.
+    Node,
+    /// All other faults.
+    Pod,
+}
+
+impl Fault {
+    fn class(&self) -> FaultClass {
+        match self {
+            Fault::LoseVolume(_) | Fault::Corrupt(_) => FaultClass::Volume,
+            Fault::LoseNode(_) | Fault::Crash(_) | Fault::StatusLost => FaultClass::Node,
+            Fault::CutOff(_) | Fault::Isolate(_) => FaultClass::Network,
+            Fault::Together(faults) => faults[0].class(),
+            _ => FaultClass::Pod,
+        }
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Edit {
     Replicas(i32),
@@ -210,7 +234,11 @@ pub(super) fn disturbances(world: &World, bounds: Bounds, budget: Budget) -> Vec
     moves.extend(free.into_iter().map(|what| (what, budget)));
     if budget.faults > 0 {
         let remaining = Budget { faults: budget.faults - 1, ..budget };
-        moves.extend(faults(world, scope).into_iter().map(|fault| (Move::Fault(fault), remaining)));
+        let mut faults = faults(world, scope);
+        if let (0, Some(class)) = (remaining.faults, bounds.last_fault) {
+            faults.retain(|fault| fault.class() == class);
+        }
+        moves.extend(faults.into_iter().map(|fault| (Move::Fault(fault), remaining)));
     }
     if budget.edits > 0 {
         let remaining = Budget { edits: budget.edits - 1, ..budget };

@@ -140,6 +140,10 @@ impl Exploration {
         self.visited.len()
     }
 
+    pub(super) fn keys(&self) -> impl Iterator<Item = u128> {
+        self.index_by_key.keys().copied()
+    }
+
     /// Returns the next state to expand. The largest budget comes first, because it makes visits with smaller budgets
     /// unnecessary. If the queue is too long, the smallest comes first, because it leads to the fewest new states.
     fn pop(&mut self) -> Option<Queued> {
