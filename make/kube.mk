@@ -1,7 +1,8 @@
 ##@ Test on Kubernetes
 
 # These compile the newest Kubernetes. The other targets use a packaged one; see tests/tools/install.sh.
-test-long release-part figures fleet: export KVORUM_KUBE_VERSION ?= 1.38
+NEWEST_KUBE := 1.38
+test-long figures fleet: export KVORUM_KUBE_VERSION ?= $(NEWEST_KUBE)
 
 kube-up: ## start a three-node test Kubernetes on this machine (needs root)
 	tests/kube/up.sh --check

@@ -1,38 +1,55 @@
 ##@ Long tests
 
 # The parts of `make test-long` and of `make release-check`. A part is a recipe long-NAME and a list inputs-NAME.
+# Split a part that takes over an hour on two cores.
 #
-# The release check repeats a part only if its expanded recipe or one of its inputs has changed. An input is a path in
-# this repository, or one of these words:
+# The release check lists the commits that have changed a part's inputs since its pass, and records no result if they
+# change during the run. An input is a path in this repository, or one of these words:
 #
-#   @programs   The release check runs the part on the release programs, images and charts. Other parts build their own.
-#   @files      The same, and the part is also due if any release file has changed.
-#
-# Set a part's variables in its recipe. The check does not see a variable that is only exported.
+#   @programs              The release check runs the part on the release programs, images and charts. Other parts build their own.
+#   @kube                  The part runs on the Kubernetes of KVORUM_KUBE_VERSION. A pass counts only on the default one.
+#   @always-kube=VERSION   The part selects its own Kubernetes.
 
-# In running order. The model checks take hours, so they are last.
-PARTS = docs dist install subchart gitops kubeadm oldest arm64 dockerfile \
-        upgrade guarantees $(if $(SLOWEST),slowest) differential conformance examples clients patroni \
-        availability faults memory power-cuts soak crash fault-table simulation \
-        migration switch convert tenants backups stores timings counts fleet \
-        kube kube-upgrade kube-sequences kube-flux kube-ipv6 kube-policies $(EXPLORE_PARTS)
-# The modules of src/operator/planner/plan/tests/explore/long.rs. tests/tidy checks this list and the next.
-EXPLORE_PARTS := explore-small explore-three explore-five explore-five-full explore-nodes \
-                 explore-loss-small explore-loss-automatic explore-loss-confirm explore-loss-five
-# The groups of tests/kube/catalog.rs that the part `kube` runs together. `make test-long` can also run one alone.
-KUBE_GROUPS := kube-aging kube-backups kube-basics kube-commands kube-mistakes kube-nodes kube-outages kube-platform \
-               kube-recovery kube-security
+# These must pass on the final release files. They run last, because every fix makes them due again.
+GATE := dist install upgrade guarantees differential kube-basics
+# In running order.
+PARTS = $(filter-out $(GATE),$(call pieces-of,$(BEFORE_GATE))) $(GATE)
+BEFORE_GATE = docs subchart gitops kubeadm oldest arm64 dockerfile \
+              $(if $(SLOWEST),slowest) conformance examples clients patroni \
+              availability faults memory power-cuts soak crash fault-table simulation \
+              migration switch convert tenants backups stores timings counts fleet \
+              kube kube-upgrade kube-sequences kube-flux kube-ipv6 kube-policies $(EXPLORATIONS) $(SPLIT_EXPLORATIONS)
+# The modules of src/operator/planner/plan/tests/explore/long.rs.
+EXPLORATIONS       := explore-small explore-five explore-nodes explore-loss-small explore-loss-five
+SPLIT_EXPLORATIONS := explore-three explore-five-full explore-loss-automatic explore-loss-confirm
 
-# $(call check-parts,KNOWN...)
-check-parts = $(foreach part,$(filter-out $(1),$(PART)),$(error unknown PART '$(part)': use one of $(strip $(1))))
+# Each of these names stands for its pieces, which are parts with its inputs. tests/tidy checks that they cover it.
+SPLIT := gitops conformance fault-table switch kube $(SPLIT_EXPLORATIONS)
+pieces-gitops      := $(addprefix gitops-,argocd velero flux)
+pieces-conformance := $(addprefix conformance-,apiserver common e2e integration kubernetes robustness)
+pieces-fault-table := $(addprefix fault-table-,1 2 3 4 5 6)
+pieces-switch      := $(addprefix switch-,etcd etcd-3.6 etcd-3.5 kvorum)
+pieces-kube        := $(addprefix kube-,aging backups basics commands mistakes nodes outages platform recovery security)
+$(foreach name,$(SPLIT_EXPLORATIONS),$(eval pieces-$(name) := $(addprefix $(name)-,pod volume node network)))
+pieces-of = $(foreach name,$(1),$(or $(pieces-$(name)),$(name)))
+
+# In test-long, these variables select from the whole instead.
+selection-gitops      = $(SCENARIOS)
+selection-conformance = $(TESTS)
+selection-switch      = $(SOURCES)
+selected = $(foreach name,$(1),$(if $(selection-$(name)),$(name),$(call pieces-of,$(name))))
+
+check-parts = $(foreach part,$(filter-out $(PARTS) $(SPLIT),$(PART)),$(error unknown PART '$(part)': use one of $(PARTS) $(SPLIT)))
 
 test-long: ## run the long tests on dev programs, or some with PART="name ..." (many need root)
-	$(call check-parts,$(PARTS) $(KUBE_GROUPS))
-	@$(MAKE) --no-print-directory --keep-going $(addprefix long-,$(or $(PART),$(PARTS)))
+	$(check-parts)
+	@$(MAKE) --no-print-directory --keep-going $(addprefix long-,$(call selected,$(or $(PART),$(PARTS))))
 
 # For tests/long/check.sh.
+words-of = $(if $(filter $(1),$(GATE)),@gate) \
+           $(patsubst @kube,@kube=$(NEWEST_KUBE),$(or $(inputs-$(1)),$(error set inputs-$(1) in make/parts.mk)))
 part-table:
-	@$(foreach part,$(PARTS),echo '$(part) $(or $(inputs-$(part)),$(error set inputs-$(part) in make/parts.mk))';)
+	@$(foreach part,$(PARTS),echo '$(part) $(strip $(call words-of,$(part)))';)
 
 unpack-release:
 	tests/long/unpack.sh $(RELEASE_DIR)
@@ -48,14 +65,14 @@ export KVORUM_TEST_PROGRAMS := $(BIN)
 export KVORUM_RELEASE_FILES := $(RELEASE_DIR)/files
 endif
 
-.PHONY: test-long part-table unpack-release $(addprefix long-,$(PARTS) $(KUBE_GROUPS))
+.PHONY: test-long part-table unpack-release long-gitops long-conformance long-switch $(addprefix long-,$(PARTS))
 
 RUST          := Cargo.toml Cargo.lock .cargo rust-toolchain.toml
 DRIVERS       := tests/kit tests/tools .config
 ON_HOSTS      := @programs src $(RUST) $(DRIVERS)
-ON_KUBERNETES := $(ON_HOSTS) charts crds manifests tests/kube
+ON_KUBERNETES := @kube $(ON_HOSTS) charts crds manifests tests/kube
 SUITE_IT      := tests/it manifests/samples
-INSTALLS      := @files $(ON_KUBERNETES) tests/packaging/dist README.md docs/start/install.md docs/operate/upgrade.md
+INSTALLS      := $(ON_KUBERNETES) tests/packaging/dist README.md docs/start/install.md docs/operate/upgrade.md
 
 # --- Packaging ---
 
@@ -65,7 +82,7 @@ long-docs: docs
 	tests/tools/install.sh browser
 	tests/packaging/docs/browser.sh $(CARGO_TARGET_DIR)/docs $(CARGO_TARGET_DIR)/docs-screenshots
 
-inputs-dist := @files $(ON_HOSTS) charts crds manifests tests/packaging/dist tests/long/check.sh docs/operate
+inputs-dist := $(ON_HOSTS) charts crds manifests tests/packaging/dist tests/long/check.sh tests/long/results.sh docs/operate
 long-dist: tools
 	tests/tools/install.sh dist
 	$(PROGRAMS)
@@ -79,26 +96,30 @@ inputs-install := $(INSTALLS)
 long-install:
 	@$(MAKE) test-install CASES="manifest chart local-volumes client-side helm-rollback"
 
-inputs-subchart := @files $(ON_KUBERNETES) tests/packaging/lib.sh tests/packaging/subchart tests/packaging/charts
+inputs-subchart := $(ON_KUBERNETES) tests/packaging/lib.sh tests/packaging/subchart tests/packaging/charts
 long-subchart:
 	$(prepare-kube)
 	tests/packaging/subchart/run.sh $(BIN) $(TEST_IMAGES) $(SCENARIOS)
 
-inputs-gitops := @files $(ON_KUBERNETES) tests/packaging/lib.sh tests/packaging/gitops tests/packaging/charts
+inputs-gitops := $(ON_KUBERNETES) tests/packaging/lib.sh tests/packaging/gitops tests/packaging/charts
 long-gitops:
 	tests/tools/install.sh gitops
 	$(prepare-kube)
 	tests/packaging/gitops/run.sh $(BIN) $(TEST_IMAGES) $(SCENARIOS)
+$(addprefix long-,$(pieces-gitops)): long-gitops-%:
+	@$(MAKE) long-gitops SCENARIOS=$*
 
-inputs-kubeadm := @files $(ON_KUBERNETES) tests/packaging/dist
+inputs-kubeadm := $(ON_KUBERNETES) tests/packaging/dist
 long-kubeadm:
 	tests/tools/install.sh kubeadm
 	$(prepare-kube)
 	KVORUM_KUBE_SERVER=$(BIN)/kvorum tests/packaging/dist/kubeadm.sh $(TEST_IMAGES)/etcd.tar
 
 # The oldest Kubernetes and Helm that docs/start/install.md supports.
-inputs-oldest := $(INSTALLS) tests/packaging/lib.sh tests/packaging/subchart tests/packaging/charts tests/tidy/charts.sh
-on-oldest = KVORUM_KUBE_VERSION=1.31 KVORUM_HELM=$(TOOLS)/helm-3.14
+OLDEST_KUBE   := 1.31
+inputs-oldest := @always-kube=$(OLDEST_KUBE) $(filter-out @kube,$(INSTALLS)) \
+                 tests/packaging/lib.sh tests/packaging/subchart tests/packaging/charts tests/tidy/charts.sh
+on-oldest = KVORUM_KUBE_VERSION=$(OLDEST_KUBE) KVORUM_HELM=$(TOOLS)/helm-3.14
 long-oldest:
 	tests/tools/install.sh old-helms
 	tests/tidy/charts.sh $(TOOLS)/helm-3.14 $(TOOLS)/helm-3.9
@@ -134,11 +155,13 @@ long-differential: test-differential
 
 inputs-conformance := $(ON_HOSTS) tests/interop/conformance
 long-conformance: conformance
+$(addprefix long-,$(pieces-conformance)): long-conformance-%:
+	@$(MAKE) conformance TESTS=$*
 
-# These three test other projects' clients, so they are due only if the server's API layer changes.
+# These three test other projects' clients, so only the server's API layer is an input.
 API := @programs src/server/daemon src/shared/proto src/shared/tls Cargo.lock tests/tools
 
-inputs-examples := $(API) tests/interop/examples docs/examples
+inputs-examples := @kube $(API) tests/interop/examples docs/examples
 long-examples:
 	$(if $(SERVER),,$(PROGRAMS))
 	tests/interop/examples/run.sh $(or $(SERVER),$(BIN)/kvorum)
@@ -193,7 +216,7 @@ long-power-cuts:
 inputs-soak := $(ON_HOSTS) tests/soak
 long-soak:
 	tests/tools/install.sh faults
-	$(LONG_TESTS) --test soak -- injected::
+	$(LONG_TESTS) --test soak -- --skip all_features
 	@$(MAKE) soak UPGRADE=$(LAST_RELEASE)
 
 inputs-crash := src/server/state src/server/storage src/server/snapshot src/shared $(RUST) .config
@@ -201,8 +224,9 @@ long-crash:
 	KVORUM_CRASH_POINTS=all $(LONG_TESTS) --lib engine::tests
 
 inputs-fault-table := src/server src/shared $(RUST) .config tests/simulation
-long-fault-table:
-	KVORUM_FAULT_TABLE=all $(LONG_TESTS) --success-output never --test simulation seed_20000000
+$(addprefix long-,$(pieces-fault-table)): long-fault-table-%:
+	KVORUM_FAULT_TABLE=all $(LONG_TESTS) --success-output never --test simulation seed_20000000 \
+	  --partition count:$*/$(words $(pieces-fault-table))
 
 # Tests the simulator. Most of its known bugs are patches to the Raft crate.
 inputs-simulation := tests/simulation src/server/raft
@@ -211,23 +235,25 @@ long-simulation:
 
 # --- Moving and protecting data ---
 
-inputs-migration := $(ON_HOSTS) $(SUITE_IT)
+inputs-migration := @kube $(ON_HOSTS) $(SUITE_IT)
 long-migration: tools
 	tests/tools/install.sh kube
 	$(LONG_TESTS) --test it -- --ignored migration:: undo_apiserver::
 
-inputs-switch := $(ON_HOSTS) tests/long/switch
+inputs-switch := @kube $(ON_HOSTS) tests/long/switch
 long-switch:
 	tests/tools/install.sh switch
 	$(PROGRAMS)
 	tests/long/switch/run.sh $(BIN) $(TOOLS)
+$(addprefix long-,$(pieces-switch)): long-switch-%:
+	@$(MAKE) long-switch SOURCES=$*
 
 inputs-convert := $(ON_HOSTS) $(SUITE_IT)
 long-convert:
 	tests/tools/install.sh convert
 	$(LONG_TESTS) --test it -- --ignored snapshot::convert::
 
-inputs-tenants := $(ON_HOSTS) $(SUITE_IT) docs/operate/tenants.md
+inputs-tenants := @kube $(ON_HOSTS) $(SUITE_IT) docs/operate/tenants.md
 long-tenants: tools
 	tests/tools/install.sh kube
 	$(LONG_TESTS) --test it -- --ignored connection_secrets:: tenants::
@@ -243,7 +269,7 @@ long-stores:
 	$(LONG_TESTS) --test ctl --test-threads 1 -- --ignored backup::
 	tests/interop/identity/run.sh $(BIN) $(TOOLS)
 
-# --- Speed. Each is due only if the area that it measures changes. ---
+# --- Speed. The input of each is the area that it measures. ---
 
 inputs-timings := @programs src/server/raft src/server/bootstrap src/server/daemon src/shared/client Cargo.lock $(DRIVERS) tests/it
 long-timings: timings
@@ -257,19 +283,15 @@ long-counts:
 	KVORUM_UPDATE= tests/long/counts/count.py $(BIN)/kvorum
 	tests/long/counts/mutations.sh $(abspath $(CARGO_TARGET_DIR))/count-mutations $(HOST)
 
-inputs-fleet := @programs src/operator Cargo.lock manifests/install.yaml $(DRIVERS) tests/fleet
+inputs-fleet := @kube @programs src/operator Cargo.lock manifests/install.yaml $(DRIVERS) tests/fleet
 long-fleet:
 	tests/tools/install.sh fleet
 	KVORUM_FLEET_SIZES=40 cargo test $(BUILD) --test fleet
 
 # --- Kubernetes ---
 
-# check.sh names a file PROGRESS for each set of inputs, so that a repeated run skips the scenarios that have passed.
 inputs-kube := $(ON_KUBERNETES) tests/golden tests/packaging/docs/walk-through.md tests/packaging/monitoring \
                README.md docs/start/install.md docs/fix/quorum-on-kubernetes.md docs/operate/monitoring.md
-PROGRESS :=
-long-kube:
-	@$(if $(PROGRESS),KVORUM_KUBE_PASSED=$(PROGRESS) )$(MAKE) test-kube SCENARIOS=
 
 # These need their own Kubernetes or programs.
 inputs-kube-upgrade   := $(ON_KUBERNETES)
@@ -279,11 +301,18 @@ inputs-kube-ipv6      := $(ON_KUBERNETES)
 inputs-kube-policies  := $(ON_KUBERNETES)
 
 # `basics` includes CI's scenarios, so that they also run on the newest Kubernetes.
-$(addprefix long-,$(filter kube-%,$(PARTS)) $(KUBE_GROUPS)): long-kube-%:
+$(addprefix long-,$(filter kube-%,$(PARTS))): long-kube-%:
 	@$(MAKE) test-kube SCENARIOS="$(patsubst basics,ci basics,$*)"
 
 # --- Model checks. They are deterministic, so only the planner and its dependencies count. ---
 
-$(foreach part,$(EXPLORE_PARTS),$(eval inputs-$(part) := src/operator/planner src/operator/api src/shared/core $(RUST)))
-$(addprefix long-,$(EXPLORE_PARTS)): long-explore-%:
+PLANNER := src/operator/planner src/operator/api src/shared/core $(RUST)
+$(foreach name,$(EXPLORATIONS) $(SPLIT_EXPLORATIONS),$(eval inputs-$(name) := $(PLANNER)))
+$(addprefix long-,$(EXPLORATIONS)): long-explore-%:
 	@$(MAKE) explore FILTER=$(subst -,_,$*)::
+# The last word of a piece's name is its module within the exploration.
+$(addprefix long-,$(call pieces-of,$(SPLIT_EXPLORATIONS))): piece = $(lastword $(subst -, ,$*))
+$(addprefix long-,$(call pieces-of,$(SPLIT_EXPLORATIONS))): long-explore-%:
+	@$(MAKE) explore FILTER=$(subst -,_,$(*:%-$(piece)=%))::$(piece)::
+
+$(foreach name,$(SPLIT),$(foreach part,$(pieces-$(name)),$(eval inputs-$(part) := $(inputs-$(name)))))

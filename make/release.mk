@@ -1,25 +1,38 @@
 ##@ Release
 
-# The results of the release check. Name a directory outside target/ to keep them across checkouts.
-RESULTS ?= $(CARGO_TARGET_DIR)/release-check
-# Each profile has its own results, so that a check of dev programs never allows a release.
-CHECKED = $(DIST) $(RESULTS)/$(profile)
+LOGS ?= $(CARGO_TARGET_DIR)/release-check
+# $(call checked,PROFILE): the files, logs and results. Only those of the profile lto are committed, so that a check of
+# dev programs never allows a release.
+checked = $(DIST) $(LOGS)/$(1) $(if $(filter lto,$(1)),tests/long,$(LOGS)/$(1))/results.txt
+CHECKED = $(call checked,$(profile))
 
-release-check: release-build release-part ## build the release files, and run the parts that are due (needs root); PART="name ..."
+release-candidate: ## name HEAD or COMMIT as the release candidate, which voids all earlier passes
+	@tests/long/check.sh candidate $(CHECKED) "$${COMMIT:-HEAD}"
+
+release-check: release-build release-part ## build the release files, and run the parts that are due (needs root); PART="name ...", MINUTES=n
 
 release-status: ## list the parts that are due, with their last durations
 	@tests/long/check.sh status $(CHECKED)
 
+release-void: ## make the parts PART="name ..." due again
+	$(check-parts)
+	@tests/long/check.sh void $(CHECKED) $(call pieces-of,$(PART))
+
 # The two steps of release-check, which the release workflow runs on separate machines.
 release-build:
-	$(call check-parts,$(PARTS))
+	$(check-parts)
 	tests/long/check.sh build $(CHECKED) make --no-print-directory dist
 
+# The time of the build counts toward MINUTES.
+release-part: export CHECK_STARTED := $(if $(MINUTES),$(shell date +%s))
 release-part:
-	$(if $(HOST),tests/long/check.sh run $(CHECKED) $(PART))
+	$(if $(HOST),tests/long/check.sh run $(CHECKED) $(call pieces-of,$(PART)))
 
 release-matrix:
-	@echo 'parts=["$(subst $() ,"$(comma) ",$(strip $(PARTS)))"]'
+	@tests/long/check.sh matrix $(CHECKED)
+
+release-collect:
+	@tests/long/check.sh collect $(CHECKED)
 
 publish: export KVORUM_TAG = $(TAG)
 publish: export KVORUM_REPOSITORY = $(REPOSITORY)
@@ -27,6 +40,6 @@ publish: export KVORUM_SIGNING_KEY = $(SIGNING_KEY)
 publish: ## publish and sign the checked release files; TAG=vVERSION, and REPOSITORY or REGISTRY
 	manifests/release/push.sh --check "$${REGISTRY:-}"
 	tests/tools/install.sh publish
-	manifests/release/publish.sh "$$REGISTRY" $(DIST) $(RESULTS)/$(or $(filter release,$(PROFILE)),lto)
+	manifests/release/publish.sh "$$REGISTRY" $(call checked,$(or $(filter release,$(PROFILE)),lto))
 
-.PHONY: release-check release-status release-build release-part release-matrix publish
+.PHONY: release-candidate release-check release-status release-void release-build release-part release-matrix release-collect publish

@@ -12,7 +12,7 @@ CARGO_TARGET_DIR ?= target
 # Each target has a default Cargo profile. PROFILE=name overrides it.
 profile  = $(or $(PROFILE),dev)
 build clients images push figures explore simulate: profile = $(or $(PROFILE),release)
-dist release-check release-build release-part release-status \
+dist release-candidate release-check release-build release-part release-status release-void release-matrix release-collect \
   bench workloads bulk costs noisy-neighbour large-store: profile = $(or $(PROFILE),lto)
 # The profile lto is only for the server, and PROGRAMS then is several commands.
 base-profile = $(patsubst lto,release,$(profile))

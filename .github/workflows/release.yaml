@@ -1,5 +1,5 @@
-# Builds the release files once, and checks each part on its own machine. Only the push of a tag vVERSION publishes
-# the files, so any other run is a rehearsal. See docs/develop/releasing.md.
+# Builds the release files once, and checks each part that is due on its own machine. Only the push of a tag vVERSION
+# publishes the files, so any other run is a rehearsal. See docs/develop/releasing.md.
 name: Release
 
 on:
@@ -37,11 +37,13 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
+          # The committed passes count only if the history reaches the candidate.
+          fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/prepare
+      - run: sudo --preserve-env env "PATH=$PATH" make release-build ARCHS="amd64 arm64" "REPOSITORY=$GITHUB_REPOSITORY"
       - id: list
         run: make --silent release-matrix >>"$GITHUB_OUTPUT"
-      - run: sudo --preserve-env env "PATH=$PATH" make release-build ARCHS="amd64 arm64" "REPOSITORY=$GITHUB_REPOSITORY"
       - run: df -h .
         if: ${{ !cancelled() }}
       - uses: actions/upload-artifact@v4
@@ -55,7 +57,7 @@ jobs:
   check:
     needs: build
     runs-on: ubuntu-24.04
-    timeout-minutes: 330
+    timeout-minutes: 210
     strategy:
       fail-fast: false
       matrix:
@@ -95,13 +97,14 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
+          fetch-depth: 0
           persist-credentials: false
       - uses: actions/download-artifact@v5
         with:
           pattern: release-*
           merge-multiple: true
           path: target
-      - run: make release-status
+      - run: make release-collect release-status
 
   # Only this job has credentials, and it runs no test.
   publish:
@@ -124,6 +127,7 @@ jobs:
           pattern: release-*
           merge-multiple: true
           path: target
+      - run: make release-collect
       # skopeo, Helm and cosign all read Docker's credentials.
       - uses: docker/login-action@v3
         with:

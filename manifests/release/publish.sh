@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Publishes and signs the release files that passed the release check. It builds nothing.
-#   publish.sh REGISTRY FILES RESULTS    FILES is from `make dist`, and RESULTS from `make release-check`
+#   publish.sh REGISTRY FILES LOGS RESULTS    the last three are those of tests/long/check.sh
 #
 # A run can be repeated. It never replaces a published image or chart with another one.
 #
@@ -12,10 +12,10 @@ source "$(dirname "$0")/lib.sh"
 source "$root/manifests/release/registry.sh"
 
 main() {
-  [[ $# == 3 ]] || fail "usage: publish.sh REGISTRY FILES RESULTS"
+  [[ $# == 4 ]] || fail "usage: publish.sh REGISTRY FILES LOGS RESULTS"
   use_registry "$1"
   files=$2
-  check_files "$3"
+  check_files "$3" "$4"
   configure_signing
 
   local image chart name
@@ -48,18 +48,19 @@ main() {
   fi
 }
 
+# check_files LOGS RESULTS
 check_files() {
   local tag=${KVORUM_TAG:-} checked
   [[ $tag == "v$version" ]] || fail "TAG is '$tag', but Cargo.toml has version $version: use TAG=v$version"
   verify_files "$files"
   grep -qF ": $registry/kvorum-operator:$version" "$files/install.yaml" ||
     fail "$files/install.yaml does not name $registry: run 'make release-check REGISTRY=$registry'"
-  "$root/tests/long/check.sh" status "$files" "$1" ||
+  "$root/tests/long/check.sh" status "$files" "$@" ||
     fail "these files have not passed the release check: run 'make release-check'"
   commit=$(git -C "$root" rev-parse --quiet --verify "refs/tags/$tag^{commit}") ||
     fail "the tag $tag does not exist: run 'git tag $tag'"
-  checked=$("$root/tests/long/check.sh" tree)
-  [[ $checked == "$(git -C "$root" rev-parse "$commit^{tree}")" ]] ||
+  checked=$("$root/tests/long/check.sh" sources)
+  [[ $checked == "$("$root/tests/long/check.sh" sources "$commit")" ]] ||
     fail "the checked sources differ from $tag: run 'make release-check' on a clean checkout of $tag"
 }
 

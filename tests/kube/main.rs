@@ -46,7 +46,6 @@ mod placement;
 mod platform;
 mod plugin;
 mod production;
-mod progress;
 mod prometheus;
 mod recovery;
 mod restores;
@@ -69,7 +68,6 @@ use anyhow::{Context as _, Result};
 
 use bench::Bench;
 use catalog::Selection;
-use progress::Progress;
 use scenes::Stage;
 
 /// A run that takes longer is considered stuck. Enough for any one part on unoptimized images.
@@ -111,9 +109,7 @@ fn main() -> Result<ExitCode> {
     }
 }
 
-async fn run(bench: &'static Bench, mut scenarios: Selection) -> Result<()> {
-    let progress = Progress::from_environment();
-    progress.remove_passed(&mut scenarios)?;
+async fn run(bench: &'static Bench, scenarios: Selection) -> Result<()> {
     install::create_namespace(bench)?;
     if bench.is_external {
         external::install(bench)?;
@@ -129,7 +125,6 @@ async fn run(bench: &'static Bench, mut scenarios: Selection) -> Result<()> {
     for (name, scenario) in scenarios.standalone {
         bench.say(format!("--- {name}"));
         tokio::task::block_in_place(|| scenario(bench)).with_context(|| format!("scenario {name}"))?;
-        progress.record(name)?;
     }
     if scenarios.shared.is_empty() {
         bench.say("all scenarios passed");
@@ -139,7 +134,6 @@ async fn run(bench: &'static Bench, mut scenarios: Selection) -> Result<()> {
     for (name, scenario) in scenarios.shared {
         bench.say(format!("--- {name}"));
         stage.play(scenario).await.with_context(|| format!("scenario {name}"))?;
-        progress.record(name)?;
     }
     stage.end().await
 }

@@ -1,6 +1,6 @@
 //! Checks that `make test-long`, the release check and the workflows run what CI skips.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
 
 use crate::source::root;
@@ -9,46 +9,188 @@ fn read(path: &str) -> String {
     std::fs::read_to_string(root().join(path)).unwrap_or_else(|error| panic!("{path}: {error}"))
 }
 
-/// Returns the words of a variable in the table of parts.
-fn make_variable(name: &str) -> BTreeSet<String> {
-    let table = read("make/parts.mk").replace("\\\n", "");
-    let value = table.lines().find_map(|line| line.strip_prefix(name)?.split_once('='));
-    value.expect("make/parts.mk sets the variable").1.split_whitespace().map(str::to_owned).collect()
+/// Returns the output of make. With `--dry-run`, it runs no recipe, and installs no Rust.
+fn make(arguments: &[&str]) -> String {
+    let mut make = Command::new("make");
+    make.env_clear().env("PATH", std::env::var_os("PATH").unwrap_or_default()).current_dir(root());
+    let output =
+        make.args(["--no-print-directory", "HOST=host"]).args(arguments).output().expect("make starts");
+    assert!(output.status.success(), "make {arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8(output.stdout).expect("make prints text")
+}
+
+/// Returns the inputs of each part.
+fn parts() -> BTreeMap<String, Vec<String>> {
+    let table = make(&["part-table"]);
+    let rows = table.lines().map(|line| line.split_once(' ').expect("a part has inputs"));
+    rows.map(|(part, inputs)| (part.to_owned(), inputs.split(' ').map(str::to_owned).collect())).collect()
+}
+
+/// Returns the commands of `make test-long` for these parts, or for all.
+fn commands(parts: &str) -> String {
+    make(&["--dry-run", "test-long", &format!("PART={parts}")])
+}
+
+/// Returns the rest of each line after `start`, sorted.
+fn after<'a>(text: &'a str, start: &str) -> Vec<&'a str> {
+    sorted(text.lines().filter_map(|line| Some(line.split_once(start)?.1.trim())))
+}
+
+fn between<'a>(text: &'a str, start: &str, end: &str) -> &'a str {
+    let found = text.split_once(start).and_then(|(_, rest)| rest.split_once(end));
+    found.unwrap_or_else(|| panic!("{start:?} and {end:?} are missing")).0
+}
+
+fn sorted<T: Ord>(items: impl IntoIterator<Item = T>) -> Vec<T> {
+    let mut items = Vec::from_iter(items);
+    items.sort();
+    items
 }
 
 #[test]
-fn every_kubernetes_part_is_run() {
+fn every_kubernetes_part_runs_once() {
     let catalog = read("tests/kube/catalog.rs");
-    let parts = catalog.lines().filter_map(|line| line.trim().strip_prefix("(\"")?.split('"').next());
-    let long = parts.filter(|part| *part != "ci").map(|part| format!("kube-{part}"));
-    let mut listed = make_variable("KUBE_GROUPS");
-    listed.extend(make_variable("PARTS").into_iter().filter(|part| part.starts_with("kube-")));
-    assert_eq!(long.collect::<BTreeSet<_>>(), listed);
+    let groups = catalog.lines().filter_map(|line| line.trim().strip_prefix("(\"")?.split('"').next());
+    let groups = BTreeSet::from_iter(groups);
+    let selected = |parts: &str| {
+        let commands = commands(parts);
+        sorted(
+            after(&commands, "--test kube -- ")
+                .into_iter()
+                .flat_map(str::split_whitespace)
+                .map(str::to_owned),
+        )
+    };
+    let all = Vec::from_iter(parts().into_keys().filter(|part| part.starts_with("kube-")));
+    assert_eq!(selected(&all.join(" ")), sorted(groups.clone()));
+    let exclusive = between(&catalog, "const EXCLUSIVE", "];").to_lowercase();
+    let exclusive = Vec::from_iter(exclusive.split(|letter: char| !letter.is_alphanumeric()));
+    assert_eq!(selected("kube"), sorted(groups.into_iter().filter(|group| !exclusive.contains(group))));
 }
 
 #[test]
-fn every_exploration_part_is_run() {
+fn every_exploration_runs_once() {
     let source = read("src/operator/planner/plan/tests/explore/long.rs");
-    let modules = source.lines().filter_map(|line| line.strip_prefix("part!(")?.strip_suffix(" {"));
-    let parts = modules.map(|module| format!("explore-{}", module.replace('_', "-")));
-    assert_eq!(parts.collect::<BTreeSet<_>>(), make_variable("EXPLORE_PARTS"));
+    let modules = |start: &'static str| {
+        source.lines().filter_map(move |line| line.strip_prefix(start)?.split([' ', ',']).next())
+    };
+    let pieces = |whole| sorted(modules("            part!(").map(|piece| format!("{whole}::{piece}::")));
+    let filters = |parts: &str| {
+        let commands = commands(parts);
+        sorted(after(&commands, "--lib explore::long::").iter().map(|rest| between(rest, "", " ").to_owned()))
+    };
+    for whole in modules("split_part!(") {
+        assert_eq!(filters(&format!("explore-{}", whole.replace('_', "-"))), pieces(whole));
+    }
+    let all =
+        modules("part!(").map(|name| format!("{name}::")).chain(modules("split_part!(").flat_map(pieces));
+    assert_eq!(filters(""), sorted(all));
 }
 
-/// The status expands the recipe of every part, and hashes its inputs.
 #[test]
-fn without_results_every_part_is_due() {
+fn the_pieces_of_a_split_part_cover_it_once() {
+    let last_words = |part, start| {
+        let commands = commands(part);
+        let words = after(&commands, start).into_iter().filter_map(|rest| rest.rsplit(' ').next());
+        sorted(words.map(|word| word.trim_matches('\'').to_owned()))
+    };
+    let tests = read("tests/interop/conformance/tests.txt");
+    let suites = BTreeSet::from_iter(tests.lines().map(|test| between(test, "", "/")));
+    assert_eq!(last_words("conformance", "/debug/kvorum "), sorted(suites));
+
+    let script = read("tests/packaging/gitops/run.sh");
+    let tools = between(&script, "\nknown=(", ")").split_whitespace().map(|names| between(names, "", "-"));
+    assert_eq!(last_words("gitops", "gitops/run.sh "), sorted(BTreeSet::from_iter(tools)));
+
+    let script = read("tests/long/switch/run.sh");
+    assert_eq!(last_words("switch", " SOURCES="), sorted(between(&script, "${SOURCES:-", "}").split(' ')));
+
+    let partitions = last_words("fault-table", "--partition count:");
+    assert!(!partitions.is_empty());
+    assert_eq!(
+        partitions,
+        sorted((1..=partitions.len()).map(|number| format!("{number}/{}", partitions.len())))
+    );
+}
+
+#[test]
+fn the_release_check_runs_the_same_pieces_as_test_long() {
+    let parts = parts();
+    for name in make(&["--eval", "split: ; @echo $(SPLIT)", "split"]).split_whitespace() {
+        let check = make(&["--dry-run", "release-part", &format!("PART={name}")]);
+        let pieces = after(&check, "tests/long/results.txt ")[0];
+        assert!(pieces.contains(' ') && pieces.split(' ').all(|piece| parts.contains_key(piece)), "{pieces}");
+        assert_eq!(commands(name), commands(pieces));
+    }
+}
+
+#[test]
+fn a_selection_of_scenarios_runs_once() {
+    let commands = make(&["--dry-run", "test-long", "PART=gitops", "SCENARIOS=flux-drift"]);
+    assert!(matches!(after(&commands, "gitops/run.sh ")[..], [only] if only.ends_with(" flux-drift")));
+}
+
+/// Otherwise a pass on another Kubernetes would count.
+#[test]
+fn a_part_that_installs_kubernetes_records_its_version() {
+    let sets = ["all", "kube", "kube-clients", "switch", "fleet", "envtest"];
+    let script = read("tests/tools/install.sh");
+    let calls = script.lines().filter(|line| line.starts_with(' ') && line.contains("install_kubernetes"));
+    assert_eq!(calls.count(), 5, "update the sets that install Kubernetes");
+    for (part, inputs) in parts() {
+        // The script of `examples` installs envtest.
+        let commands = commands(&part);
+        let is_used =
+            part == "examples" || after(&commands, "install.sh ").iter().any(|set| sets.contains(set));
+        assert_eq!(inputs.iter().any(|input| input.contains("kube=")), is_used, "{part}");
+    }
+}
+
+#[test]
+fn the_inputs_of_every_part_exist() {
+    for (part, inputs) in parts() {
+        let missing = inputs.iter().find(|input| !input.starts_with('@') && !root().join(input).exists());
+        assert_eq!(missing, None, "correct inputs-{part} in make/parts.mk");
+    }
+}
+
+#[test]
+fn only_a_check_of_the_release_programs_writes_the_committed_results() {
+    for target in ["candidate", "build", "part", "status", "void", "matrix", "collect"] {
+        let target = format!("release-{target}");
+        assert!(make(&["--dry-run", &target]).contains(" tests/long/results.txt"), "{target}");
+        assert!(
+            !make(&["--dry-run", &target, "PROFILE=dev"]).contains(" tests/long/results.txt"),
+            "{target}"
+        );
+    }
+    assert!(make(&["--dry-run", "publish", "PROFILE=dev"]).contains("/lto tests/long/results.txt"));
+}
+
+#[test]
+fn the_committed_results_are_readable() {
     let empty = tempfile::tempdir().unwrap();
     let mut check = Command::new(root().join("tests/long/check.sh"));
-    let output = check.args(["status", "files", "results"]).current_dir(&empty).output().expect("it starts");
+    check.args(["status", "files", "logs"]).arg(root().join("tests/long/results.txt"));
+    let output = check.current_dir(&empty).output().expect("it starts");
     assert_eq!(String::from_utf8_lossy(&output.stderr), "");
     let table = String::from_utf8_lossy(&output.stdout);
-    assert!(!output.status.success() && table.contains("\n0 passed, "), "{table}");
+    assert!(!output.status.success() && table.contains("There are no release files yet"), "{table}");
 }
 
 #[test]
-fn the_release_check_repeats_only_what_has_changed_or_failed() {
-    let output = Command::new(root().join("tests/long/test-check.sh")).output().expect("it starts");
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+fn the_release_check_counts_only_the_passes_of_its_candidate() {
+    let script = read("tests/long/test-check.sh");
+    let cases = script.lines().filter_map(|line| line.strip_prefix("test_")?.strip_suffix("() {"));
+    std::thread::scope(|scope| {
+        for case in cases {
+            scope.spawn(move || {
+                let mut test = Command::new(root().join("tests/long/test-check.sh"));
+                let output = test.arg(case).output().expect("it starts");
+                assert!(output.status.success(), "{case}: {}", String::from_utf8_lossy(&output.stderr));
+            });
+        }
+    });
 }
 
 #[test]

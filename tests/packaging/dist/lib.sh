@@ -46,7 +46,9 @@ wait_for() {
 create_checkout() {
   mkdir checkout
   cat >checkout/Makefile
-  (cd "$root" && cp --parents -R Cargo.toml manifests/release src/shared/core/types.rs tests/long/check.sh "$@" "$work/checkout")
+  env -C "$root" cp --parents -R Cargo.toml manifests/release src/shared/core/types.rs \
+    tests/long/{check.sh,results.sh,.gitattributes} "$@" "$PWD/checkout"
+  touch checkout/tests/long/results.txt
   commit_checkout
 }
 

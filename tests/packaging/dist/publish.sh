@@ -11,7 +11,7 @@ cp -R "$original" files
 
 # A repository of its own can have the tag. One short part stands in for the release check.
 create_checkout CHANGELOG.md charts <<'END'
-part-table: ; @echo one @files Cargo.toml
+part-table: ; @echo one @gate @programs Cargo.toml
 unpack-release: ; @:
 long-one: ; test ! -e ../failing
 END
@@ -19,8 +19,9 @@ export KVORUM_PLAIN_HTTP=1 KVORUM_TAG=v$version
 export COSIGN_PASSWORD=secret KVORUM_SIGNING_KEY=$work/cosign.key
 unset KVORUM_REPOSITORY ACTIONS_ID_TOKEN_REQUEST_URL GITHUB_WORKFLOW_REF
 cosign generate-key-pair
-check() { checkout/tests/long/check.sh build files results true && checkout/tests/long/check.sh run files results; }
-publish() { checkout/manifests/release/publish.sh "${1:-$registry}" files results; }
+checked=(files logs checkout/tests/long/results.txt)
+check() { checkout/tests/long/check.sh build "${checked[@]}" true && checkout/tests/long/check.sh run "${checked[@]}"; }
+publish() { checkout/manifests/release/publish.sh "${1:-$registry}" "${checked[@]}"; }
 
 refuses "have not passed the release check" publish
 check
@@ -34,7 +35,7 @@ touch checkout/edited && check
 refuses "differ from v$version" publish
 rm checkout/edited
 refuses "have not passed the release check" publish
-rm -r results && touch failing
+touch failing
 refuses FAILED check
 refuses "have not passed the release check" publish
 rm failing && check
