@@ -17,16 +17,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::fs::{Disk, File, Fs, Space};
+use super::limits::{LEFT_FOR_THE_LOG_MAX, UNSYNCED_MAX};
 use super::segments::Segments;
 use super::version::{UnsupportedVersion, newer_version};
 
 pub(crate) const MAGIC: &[u8; 8] = b"KVCKPT\0\x01";
 const SUFFIX: &str = ".checkpoint";
 const BUFFER_BYTES: usize = 1 << 20;
-/// Synced in pieces: the log's own syncs wait behind what the disk was given at once.
-pub(crate) const UNSYNCED_MAX: u64 = 4 << 20;
-/// The log is written to while a checkpoint is: a tenth of the disk stays free for it, or so much.
-pub(crate) const LEFT_FOR_THE_LOG_MAX: u64 = 64 << 20;
 /// A meta holds a membership; anything near this size is not one.
 pub(crate) const META_BYTES_MAX: u32 = 16 << 20;
 

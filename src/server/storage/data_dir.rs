@@ -5,58 +5,12 @@ use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use super::document::write_synced;
-use super::etcd_archive;
+use super::etcd_archive::guard_against_etcd;
 use super::etcd_files;
 use super::fs::Disk;
-use super::staging::{CONVERSION_FILE, STAGING, Staging};
+use super::layout::{DATABASE, ETCD_GUARD_FILE, LOCK_FILE, Layout, refuse_interrupted_undo};
+use super::staging::Staging;
 use super::volume::{Volume, VolumeLock};
-
-pub(super) const LOCK_FILE: &str = "lock";
-pub(super) const ETCD_GUARD_FILE: &str = "proxy";
-
-/// The paths in a data directory, whether or not they exist.
-#[derive(Clone, Debug)]
-pub struct Layout {
-    pub root: PathBuf,
-    /// `--wal-dir`.
-    pub wal_dir: Option<PathBuf>,
-}
-
-impl Layout {
-    pub fn new(root: &Path, wal_dir: Option<&Path>) -> Self {
-        Self { root: root.to_owned(), wal_dir: wal_dir.map(Path::to_owned) }
-    }
-
-    pub fn wal(&self) -> PathBuf {
-        wal_path(&self.root, self.wal_dir.as_deref())
-    }
-
-    pub fn snap(&self) -> PathBuf {
-        self.root.join("member/snap")
-    }
-
-    pub fn identity(&self) -> PathBuf {
-        self.root.join("member/identity.json")
-    }
-
-    /// Creates the lock file and the guard against etcd again if they were deleted. Returns the new lock, if any.
-    pub fn restore_guards(&self, volume: &dyn Volume) -> io::Result<Option<VolumeLock>> {
-        guard_against_etcd(volume, &self.root)?;
-        let lock = self.root.join(LOCK_FILE);
-        Ok((!volume.exists(&lock)).then(|| volume.try_lock(&lock, true)).transpose()?)
-    }
-
-    /// The record of the conversion from etcd that created this member.
-    pub fn conversion(&self) -> PathBuf {
-        self.root.join("member").join(CONVERSION_FILE)
-    }
-
-    /// The same record, while etcd's files are still in place.
-    pub fn staged_conversion(&self) -> PathBuf {
-        self.root.join(STAGING).join(CONVERSION_FILE)
-    }
-}
 
 /// A data directory that this process has locked. Dropping the value releases the lock.
 #[derive(Debug)]
@@ -86,8 +40,7 @@ pub enum OpenError {
 impl DataDir {
     /// Opens or creates the directory. `wal_dir` is etcd's `--wal-dir`.
     pub fn open(root: &Path, wal_dir: Option<&Path>) -> Result<Self, OpenError> {
-        etcd_archive::refuse_interrupted_undo(root)
-            .map_err(|source| OpenError::Io { folder: root.to_owned(), source })?;
+        refuse_interrupted_undo(root).map_err(|source| OpenError::Io { folder: root.to_owned(), source })?;
         Self::open_on(&Disk::default(), root, wal_dir)
     }
 
@@ -169,30 +122,21 @@ impl DataDir {
     }
 }
 
-pub(super) fn wal_path(root: &Path, wal_dir: Option<&Path>) -> PathBuf {
-    wal_dir.map_or_else(|| root.join("member/wal"), Path::to_owned)
-}
-
-/// etcd would find none of its own files here and overwrite the WAL directory. It exits first if its data
-/// directory contains both `member` and `proxy`.
-pub(super) fn guard_against_etcd(volume: &dyn Volume, root: &Path) -> io::Result<()> {
-    let guard = root.join(ETCD_GUARD_FILE);
-    if volume.exists(&guard) {
-        return Ok(());
+impl Layout {
+    /// Creates the lock file and the guard against etcd again if they were deleted. Returns the new lock, if any.
+    pub fn restore_guards(&self, volume: &dyn Volume) -> io::Result<Option<VolumeLock>> {
+        guard_against_etcd(volume, &self.root)?;
+        let lock = self.root.join(LOCK_FILE);
+        Ok((!volume.exists(&lock)).then(|| volume.try_lock(&lock, true)).transpose()?)
     }
-    let text = "This is a Kvorum data directory. This file keeps etcd from starting on it.\n\
-                Do not move etcd's original files back by hand: they lack every write since the conversion.\n\
-                Run kvorumctl convert undo, which checks that there was none.\n";
-    write_synced(volume, &guard, text.as_bytes())?;
-    volume.sync_folder(root)
 }
 
 /// A folder with etcd's own files in it must not be mistaken for an empty one: the member would
 /// come up without its data.
 fn refuse_foreign(volume: &dyn Volume, root: &Path, wal: &Path) -> Result<(), OpenError> {
     let foreign = |found: &str| OpenError::Foreign { folder: root.to_owned(), found: found.to_owned() };
-    if volume.exists(&root.join(etcd_files::DATABASE)) {
-        return Err(foreign(etcd_files::DATABASE));
+    if volume.exists(&root.join(DATABASE)) {
+        return Err(foreign(DATABASE));
     }
     let names = volume.list(wal).map_err(|source| OpenError::Io { folder: wal.to_owned(), source })?;
     match names.iter().filter(|name| name.ends_with(".wal")).min() {

@@ -12,13 +12,13 @@ use std::io::{self, ErrorKind};
 use std::path::Path;
 
 use super::ballast::BALLAST_FILE;
-use super::data_dir::{ETCD_GUARD_FILE, LOCK_FILE, Layout};
-use super::etcd_files::{DATABASE, lock, wal_file_names};
+use super::document::write_synced;
+use super::etcd_files::{lock, wal_file_names};
 use super::fs::{Disk, Fs};
-use super::staging::rename;
+use super::layout::{DATABASE, ETCD_GUARD_FILE, LOCK_FILE, Layout, UNDONE};
+use super::volume::{Volume, rename};
 
 const ARCHIVE: &str = "etcd-original";
-const UNDONE: &str = "member.undone";
 
 /// etcd's files from the latest conversion of a data directory.
 pub struct EtcdArchive {
@@ -99,15 +99,6 @@ fn remove(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Without its `member` directory, the server would start as a new member.
-pub(super) fn refuse_interrupted_undo(root: &Path) -> io::Result<()> {
-    if root.join(UNDONE).exists() {
-        let message = "the return to etcd was interrupted; run kvorumctl convert undo again";
-        return Err(io::Error::new(ErrorKind::InvalidData, message));
-    }
-    Ok(())
-}
-
 /// Each conversion of the same data directory gets its own archive.
 pub(super) fn archive_name(number: usize) -> String {
     if number == 1 { ARCHIVE.to_owned() } else { format!("{ARCHIVE}-{number}") }
@@ -121,6 +112,20 @@ pub(super) fn count_archives(root: &Path) -> usize {
 pub(super) fn archive_wal(root: &Path, wal_dir: Option<&Path>) -> io::Result<()> {
     let (Some(wal_dir), number @ 1..) = (wal_dir, count_archives(root)) else { return Ok(()) };
     move_wal(wal_dir, &wal_dir.join(archive_name(number)))
+}
+
+/// etcd would find none of its own files here and overwrite the WAL directory. It exits first if its data
+/// directory contains both `member` and `proxy`.
+pub(super) fn guard_against_etcd(volume: &dyn Volume, root: &Path) -> io::Result<()> {
+    let guard = root.join(ETCD_GUARD_FILE);
+    if volume.exists(&guard) {
+        return Ok(());
+    }
+    let text = "This is a Kvorum data directory. This file keeps etcd from starting on it.\n\
+                Do not move etcd's original files back by hand: they lack every write since the conversion.\n\
+                Run kvorumctl convert undo, which checks that there was none.\n";
+    write_synced(volume, &guard, text.as_bytes())?;
+    volume.sync_folder(root)
 }
 
 #[cfg(test)]

@@ -6,11 +6,8 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use super::data_dir::wal_path;
-use super::etcd_archive::refuse_interrupted_undo;
 use super::fs::{Disk, Fs};
-
-pub(super) const DATABASE: &str = "member/snap/db";
+use super::layout::{DATABASE, refuse_interrupted_undo, wal_path};
 
 /// A running etcd keeps its next segment preallocated under one of these names. It deletes the file when it closes
 /// the WAL.

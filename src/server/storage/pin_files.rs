@@ -5,8 +5,9 @@
 use std::io::{self, ErrorKind, Read};
 use std::path::PathBuf;
 
+use crate::checkpoint::Checkpoints;
+use crate::checkpoint_stream;
 use crate::segments::parse_name;
-use crate::{Checkpoints, checkpoint_stream};
 
 const SUFFIX: &str = ".pin";
 

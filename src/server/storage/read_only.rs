@@ -5,10 +5,8 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::data_dir::{LOCK_FILE, Layout};
-use super::etcd_archive::refuse_interrupted_undo;
-use super::etcd_files::DATABASE;
 use super::fs::{Disk, File, Fs, open_read_only};
+use super::layout::{DATABASE, LOCK_FILE, Layout, refuse_interrupted_undo};
 
 /// The real file system without its write operations.
 #[derive(Clone, Copy, Debug)]

@@ -14,14 +14,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::ballast::BALLAST_FILE;
-use super::data_dir::{ETCD_GUARD_FILE, LOCK_FILE, guard_against_etcd};
-use super::etcd_archive::{archive_name, archive_wal, count_archives};
-use super::fs::{Disk, Fs};
+use super::etcd_archive::{archive_name, archive_wal, count_archives, guard_against_etcd};
+use super::fs::Disk;
+use super::layout::{CONVERSION_FILE, ETCD_GUARD_FILE, LOCK_FILE, STAGING};
 use super::segments::Segments;
-use super::volume::{Volume, VolumeLock};
-
-pub(super) const STAGING: &str = "member.restoring";
-pub(super) const CONVERSION_FILE: &str = "conversion.json";
+use super::volume::{Volume, VolumeLock, rename, rename_on};
 
 /// A `member` directory under construction. Dropping it before a commit removes what it created.
 pub struct Staging {
@@ -178,16 +175,6 @@ fn lock(volume: &dyn Volume, path: &Path) -> io::Result<VolumeLock> {
 fn publish(volume: &dyn Volume, root: &Path) -> io::Result<()> {
     rename_on(volume, &root.join(STAGING), &root.join("member"))?;
     volume.sync_folder(root)
-}
-
-pub(super) fn rename(from: &Path, to: &Path) -> io::Result<()> {
-    rename_on(&Disk::default(), from, to)
-}
-
-fn rename_on(fs: &dyn Fs, from: &Path, to: &Path) -> io::Result<()> {
-    fs.rename(from, to).map_err(|error| {
-        io::Error::new(error.kind(), format!("cannot move {} to {}: {error}", from.display(), to.display()))
-    })
 }
 
 #[cfg(test)]

@@ -61,6 +61,16 @@ pub(super) fn open_for_lock(path: &Path, create: bool) -> io::Result<fs::File> {
     }
 }
 
+pub(super) fn rename(from: &Path, to: &Path) -> io::Result<()> {
+    rename_on(&Disk::default(), from, to)
+}
+
+pub(super) fn rename_on(fs: &dyn Fs, from: &Path, to: &Path) -> io::Result<()> {
+    fs.rename(from, to).map_err(|error| {
+        io::Error::new(error.kind(), format!("cannot move {} to {}: {error}", from.display(), to.display()))
+    })
+}
+
 impl Volume for Disk {
     fn stat(&self, path: &Path) -> io::Result<Stat> {
         let metadata = fs::metadata(path)?;

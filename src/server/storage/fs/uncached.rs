@@ -9,7 +9,7 @@ use std::path::Path;
 use parking_lot::Mutex;
 use rustix::fs::OFlags;
 
-use super::File;
+use super::file::File;
 
 /// Direct I/O needs offsets, lengths and addresses that are multiples of the device's block size.
 const ALIGNMENT: usize = 4096;

@@ -10,10 +10,13 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
+use super::extent::Extent;
 use super::frame::is_intact;
 use super::front::{Front, HEADER_BYTES};
-use super::{Extent, ListValues, Segment, Segments};
-use crate::checkpoint::UNSYNCED_MAX;
+use super::scrub::ListValues;
+use super::segment::Segment;
+use super::set::Segments;
+use crate::limits::UNSYNCED_MAX;
 
 /// A segment that is being copied from its start.
 pub struct SegmentCopy {

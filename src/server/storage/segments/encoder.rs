@@ -10,9 +10,9 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-use super::Segment;
 use super::frame::{BASE_BYTES_MAX, BaseRef, Frame};
 use super::offsets::{Mark, Offsets};
+use super::segment::Segment;
 use crate::compression::{can_be_base, compress, saves_enough};
 
 /// The memory for remembered bases. If it is full, all are forgotten. It fits a segment of Kubernetes' Pods.

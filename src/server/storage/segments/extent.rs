@@ -9,9 +9,11 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 
 use super::cache::{BlockLookup, Place, RecentBases};
+use super::encoder::Compressible;
 use super::frame::{BaseRef, Frame, is_intact};
+use super::front::{Front, HEADER_BYTES};
 use super::offsets::Offsets;
-use super::{Compressible, Directory, HEADER_BYTES, Segment};
+use super::segment::{Directory, Segment};
 use crate::compression;
 
 /// A system call is a small part of the cost of reading a longer value.
@@ -169,6 +171,29 @@ impl Extent {
 
     pub(super) fn values_offset(&self) -> u64 {
         self.offset + HEADER_BYTES + u64::from(self.stored_heads_len)
+    }
+}
+
+impl Segment {
+    /// Reads and verifies the heads of the block at `offset`.
+    pub(super) fn read_heads(self: Arc<Self>, offset: u64) -> io::Result<(Bytes, Extent)> {
+        let header = self.read(offset, HEADER_BYTES as usize, true)?;
+        let (front_bytes, _) = Front::sizes(&header).expect("the header is whole");
+        let data = self.read(offset, front_bytes, true)?;
+        let front = Front::parse(self.id, offset, &data).map_err(|problem| self.corrupt(offset, problem))?;
+        self.locate(offset, front)
+    }
+
+    /// Returns the heads and the extent of a block.
+    pub(super) fn locate(self: &Arc<Self>, offset: u64, front: Front<'_>) -> io::Result<(Bytes, Extent)> {
+        let Front { heads, offsets, stored_heads_len, stored_values_len } = front;
+        let offsets = offsets.map(|offsets| CountedOffsets::new(offsets, &self.directory));
+        let extent =
+            Extent { segment: Arc::clone(self), offset, stored_heads_len, stored_values_len, offsets };
+        if extent.end() > extent.segment_bytes() {
+            return Err(self.corrupt(offset, "truncated block"));
+        }
+        Ok((Bytes::copy_from_slice(heads), extent))
     }
 }
 

@@ -13,8 +13,10 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
+use super::extent::Extent;
 use super::front::{Front, HEADER_BYTES};
-use super::{Extent, Segment, Segments, parse_name};
+use super::segment::Segment;
+use super::set::{Segments, parse_name};
 
 const SUFFIX: &str = ".heads";
 /// Blocks are dense if their fronts are more than this part of them.
@@ -99,6 +101,11 @@ impl HeadReader<'_> {
 }
 
 impl Segments {
+    /// Reads and verifies the heads of a block. Call it once for each block, because it adds to [`Self::plain_bytes`].
+    pub fn read_heads(&self, id: u64, offset: u64) -> io::Result<(Bytes, Extent)> {
+        self.head_reader(id)?.read(offset)
+    }
+
     pub fn head_reader(&self, id: u64) -> io::Result<HeadReader<'_>> {
         let Some(segment) = self.files.lock().get(&id).cloned() else {
             let message =

@@ -9,7 +9,8 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::{Directory, Segment, Segments};
+use super::segment::{Directory, Segment};
+use super::set::Segments;
 
 /// Returns the plain range and the checksum of each nonempty value in a block, given its heads.
 pub type ListValues = fn(&[u8]) -> Vec<(Range<usize>, u32)>;

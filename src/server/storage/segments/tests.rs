@@ -1,12 +1,18 @@
 //! Compressed blocks on the fault-injecting file system.
 
+use std::io::{self, ErrorKind};
 use std::ops::Range;
+use std::path::Path;
+use std::sync::Arc;
 
+use bytes::Bytes;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
+use super::front::HEADER_BYTES;
 use super::*;
 use crate::compression::tests::{noise, text};
+use crate::fs::Fs;
 use crate::fs_forgetful::Forgetful;
 
 const HEADS: &[u8] = b"heads";

@@ -19,9 +19,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::files::Watermark;
+use super::options::FindValues;
+use super::record::{Entry, Record, Recovered};
 use super::segment::{Header, Place, stored_bytes};
 use super::span::{Extent, Span};
-use super::{Entry, FindValues, Record, Recovered};
 use crate::fs::File;
 
 /// A read fetches whole spans, so they start small. They grow by [`SPAN_BYTES_STEP`] for each span in the index.

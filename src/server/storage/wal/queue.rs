@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 
-use super::Record;
+use super::record::Record;
 use super::writer::{Job, SpaceWait, Writer};
 
 /// Limits the time that one sync takes.

@@ -4,13 +4,14 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use super::error::Error;
 use super::files::{Files, Watermark, files, open_segment};
 use super::index::{Index, Segment};
+use super::record::{Entry, Record};
 use super::segment::{Content, HEADER_BYTES, Header, Place};
 use super::span::Extent;
-use super::{Entry, Error, Record};
-use crate::UnsupportedVersion;
 use crate::fs::{File, Fs};
+use crate::version::UnsupportedVersion;
 
 /// What the segments hold, and where writing goes on: always in a new segment, whose salt makes
 /// whatever a torn batch left behind unreadable for ever.

@@ -9,16 +9,33 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::files::{BEGIN_SUFFIX, UNFINISHED_SUFFIX};
+use super::handle::Wal;
 use super::index::Index;
+use super::options::Options;
+use super::record::Record;
 use super::recovery::{Scan, tidy};
-use super::{Options, Record, Wal};
 use crate::fs::Fs;
+
+impl Wal {
+    /// Puts a log that holds these records in the place of the one in `folder`, on which no log may be open; durable
+    /// when this returns. A crash before that leaves the old one.
+    ///
+    /// # Errors
+    /// What `records` give, and what cannot be read or written.
+    pub fn replace(
+        fs: Arc<dyn Fs>,
+        folder: &Path,
+        records: impl Iterator<Item = io::Result<Vec<Record>>>,
+    ) -> io::Result<()> {
+        replace(fs, folder, records)
+    }
+}
 
 /// Writes a log that holds these records; durable when this returns.
 ///
 /// # Errors
 /// What cannot be read or written; the old log is then as it was.
-pub(super) fn replace(
+fn replace(
     fs: Arc<dyn Fs>,
     folder: &Path,
     records: impl Iterator<Item = io::Result<Vec<Record>>>,

@@ -8,9 +8,9 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::Record;
 use super::files::files;
 use super::index::{Index, Segment};
+use super::record::Record;
 use super::recovery::{Reader, has_valid_index};
 use super::segment::{Content, HEADER_BYTES, Header};
 use super::span::Extent;

@@ -7,8 +7,9 @@
 use std::io::{self, ErrorKind};
 
 use super::files::{files, open_segment, unless_missing};
+use super::handle::Wal;
+use super::record::Record;
 use super::segment::{Content, HEADER_BYTES, Header, Place};
-use super::{Record, Wal};
 use crate::fs::File;
 
 /// The next record to verify. The default is the start of a pass.

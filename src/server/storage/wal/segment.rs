@@ -15,7 +15,7 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-use super::{Entry, Record};
+use super::record::{Entry, Record};
 use crate::compression;
 use crate::version::newer_version;
 

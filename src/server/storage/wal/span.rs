@@ -11,8 +11,8 @@
 use std::io;
 use std::ops::Range;
 
+use super::record::{Entry, Record};
 use super::segment::{Content, Header, stored_bytes};
-use super::{Entry, Record};
 use crate::fs::File;
 
 /// Where one or more records lie in a segment.

@@ -13,11 +13,13 @@ use parking_lot::Mutex;
 
 use super::files::{NEW_SUFFIX, OLD_SUFFIX, SPARE_SUFFIX, SUFFIX, Watermark, path_of, unless_missing};
 use super::index::{Index, Segment};
+use super::options::Options;
+use super::record::Record;
 use super::segment::{Header, Place};
 use super::span::Extent;
-use super::{Options, Record};
+use crate::ballast::Ballast;
+use crate::compression;
 use crate::fs::{File, Fs};
-use crate::{Ballast, compression};
 
 /// Zeros are written ahead of the data, so that a sync does not have to grow the file. The amount doubles with what
 /// has been written since the segment began or a large batch grew it, within these limits.
