@@ -1,9 +1,11 @@
-//! The import graphs of the API, Raft, bootstrap, the planner and backups: their parts form layers, and cycles stay small.
+//! The import graphs of the larger crates: their parts form layers, and cycles stay small.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::source::{self, Source};
 
+const STORAGE: &str = "server/storage/";
+const STATE: &str = "server/state/";
 const DAEMON: &str = "server/daemon/";
 const RAFT: &str = "server/raft/";
 const BOOTSTRAP: &str = "server/bootstrap/";
@@ -42,6 +44,47 @@ const RAFT_LAYERS: &[&str] = &[
     "import_queue",
     "import_build",
     "start",
+];
+
+/// The same for the storage crate.
+const STORAGE_LAYERS: &[&str] = &[
+    "version",
+    "limits",
+    "compression",
+    "fs",
+    "fs_forgetful",
+    "ballast",
+    "wal",
+    "segments",
+    "checkpoint",
+    "checkpoint_stream",
+    "pin_files",
+    "layout",
+    "read_only",
+    "volume",
+    "document",
+    "copy",
+    "etcd_files",
+    "etcd_archive",
+    "staging",
+    "data_dir",
+];
+
+/// The same for the state crate.
+const STATE_LAYERS: &[&str] = &[
+    "levels",
+    "decode",
+    "mvcc",
+    "watch",
+    "lease",
+    "auth",
+    "timeline",
+    "tenant",
+    "import",
+    "replicated",
+    "standby",
+    "apply",
+    "engine",
 ];
 
 /// The same for the bootstrap crate.
@@ -169,7 +212,7 @@ type Module = Vec<String>;
 type Graph = BTreeMap<Module, BTreeSet<Module>>;
 
 fn module_of(file: &Source) -> Module {
-    let path = [DAEMON, RAFT, BOOTSTRAP, PLANNER, BACKUP, CTL]
+    let path = [STORAGE, STATE, DAEMON, RAFT, BOOTSTRAP, PLANNER, BACKUP, CTL]
         .iter()
         .fold(file.path.trim_end_matches(".rs"), |path, root| path.trim_start_matches(root));
     path.split('/').filter(|part| !["lib", "mod"].contains(part)).map(str::to_owned).collect()
@@ -274,6 +317,14 @@ fn no_import_cycle_is_large() {
 }
 
 #[test]
+fn storage_and_state_have_no_import_cycle() {
+    for directory in [STORAGE, STATE] {
+        let cycle = largest_cycle(&crate_graph(directory));
+        assert_eq!(cycle.len(), 1, "these files of src/{directory} import each other: {cycle:?}");
+    }
+}
+
+#[test]
 fn the_planning_rules_have_no_import_cycle() {
     let mut graph = crate_graph(PLANNER);
     let is_rule = |module: &Module| module.first().is_some_and(|top| top == "plan");
@@ -289,6 +340,16 @@ fn the_observed_state_imports_no_decisions() {
     let imports: BTreeSet<_> = facts.flat_map(|(_, imports)| imports).map(|import| import.first()).collect();
     assert!(!imports.is_empty());
     assert!(imports.iter().all(|top| top.is_some_and(|top| FACTS.contains(&top.as_str()))), "{imports:?}");
+}
+
+#[test]
+fn the_parts_of_the_storage_crate_import_only_lower_layers() {
+    assert_layered(STORAGE, STORAGE_LAYERS);
+}
+
+#[test]
+fn the_parts_of_the_state_crate_import_only_lower_layers() {
+    assert_layered(STATE, STATE_LAYERS);
 }
 
 #[test]

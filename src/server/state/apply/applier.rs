@@ -13,16 +13,16 @@ use kvorum_core::types::{LeaseId, LogIndex, Revision, Term};
 
 use super::checkpoint::{Checkpoint, RestoreError, Restored};
 use super::command::{Command, Envelope};
-use super::history::History;
 use super::outcome::{Outcome, Rejection};
-use super::proposals::Proposals;
-use super::state::{Cluster, State};
-use crate::auth::{AuthCommand, Policy};
+use super::policy::Policy;
+use crate::auth::AuthCommand;
+use crate::import::{BuildId, Import, Mode, Phase, Refusal, Request, Step};
 use crate::lease::{LeaseCommand, TTL_MAX};
 use crate::mvcc::{
     BlockList, CheckedValues, Event, IsAwaited, LeaseChange, QuickReads, SOON_DONE_KEYS, WriteTxn,
 };
-use crate::standby::{self, BuildId, Import, Mode, Phase, Refusal, Step};
+use crate::replicated::{Cluster, History, Proposals, State};
+use crate::standby;
 use crate::tenant::Tenants;
 use crate::timeline::Timeline;
 
@@ -128,7 +128,10 @@ impl Applier {
 
     /// Returns the build whose files the caller must [provide](Self::provide_files) before it applies a command.
     pub fn needed_build(&self, command: &Command) -> Option<BuildId> {
-        standby::needed_build(&self.state, command)
+        let Command::Standby(step) = command.without_identity() else { return None };
+        let Step(Request::Adopt(adoption)) = &**step else { return None };
+        let build = standby::check_adoption(&self.state, &self.state.import()?, adoption).ok()?;
+        Some(BuildId { id: build.id, digest: adoption.digest.clone() })
     }
 
     pub fn provide_files(&mut self, files: BlockList) {

@@ -10,10 +10,10 @@
 //! 1 position   u64 applied index, u64 its term, i64 revision, i64 compacted revision,
 //!              u64 number of hashes, each: u32 hash, i64 compacted revision, i64 hashed revision
 //! 2 cluster    JSON: {"members":{"members":[..],"removed":[..],"changed_at":n},"alarms":[..],"version":".."},
-//!              "import" if one has begun (`standby::Import`), since version 3 "history" (`apply::history`),
-//!              since version 4 "alarm_causes" (`apply::alarms`), and since version 5 "incarnations" and "tenants"
+//!              "import" if one has begun (`standby::Import`), since version 3 "history" (`replicated::history`),
+//!              since version 4 "alarm_causes" (`replicated::alarms`), and since version 5 "incarnations" and "tenants"
 //! 3 proposals  u64 number of origins, each: u64 member, u64 number of runs, each: u64 highest sequence,
-//!              256 times u64 bits of applied sequences (`apply::proposals`)
+//!              256 times u64 bits of applied sequences (`replicated::proposals`)
 //! 4 records    a piece of the revision log: whole records in order (`mvcc::record`)
 //! 5 end        u64 number of records in all, u64 number of their bytes
 //! 6 leases     the lease table (`lease::table`)
@@ -39,13 +39,13 @@ use kvorum_storage::compression;
 use kvorum_storage::segments::Segments;
 use prost::Message;
 
-use super::proposals::{Proposals, Run, WORDS};
-use super::state::{COMPRESSION_FEATURE_LEVEL, Cluster};
 use crate::auth::{AuthImage, AuthStore};
+use crate::import::Phase;
 use crate::lease::LeaseTable;
+use crate::levels::COMPRESSION_FEATURE_LEVEL;
 use crate::mvcc::transfer::Origin;
 use crate::mvcc::{BlockList, Frozen, HashKv, Manifest, Rebuilt, pack_piece};
-use crate::standby::Phase;
+use crate::replicated::{Applying, Cluster, Proposals, Run, State, WORDS};
 use crate::timeline::Timeline;
 
 const MAGIC: &[u8; 8] = b"KVORUMCP";
@@ -97,6 +97,28 @@ pub struct Checkpoint {
     pub(super) auth: Arc<AuthStore>,
     pub(super) timeline: Arc<Timeline>,
     pub(crate) space: Frozen,
+}
+
+impl State {
+    /// Returns a consistent view, or `None` after a storage fault. Blocks while an entry is being applied.
+    pub fn checkpoint(&self) -> Option<Checkpoint> {
+        let applying = self.lock_applying();
+        (!applying.is_torn).then(|| self.freeze(&applying))
+    }
+
+    pub(super) fn freeze(&self, applying: &Applying) -> Checkpoint {
+        let (index, term) = self.applied();
+        Checkpoint {
+            index,
+            term,
+            cluster: self.cluster(),
+            proposals: applying.proposals.clone(),
+            leases: self.leases().without_keys(),
+            auth: self.auth(),
+            timeline: self.timeline(),
+            space: self.store().freeze(),
+        }
+    }
 }
 
 impl Checkpoint {

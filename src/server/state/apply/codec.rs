@@ -13,13 +13,14 @@ use kvorum_proto::command::{self as proto, envelope};
 use kvorum_proto::{etcdserverpb as pb, kvorumpb};
 use prost::Message;
 
-use super::alarms::AlarmCause;
-use super::command::{Command, DecodeError, Envelope, ProposalId};
+use super::command::{Command, Envelope};
+use crate::decode::{DecodeError, decode_strictly};
+use crate::import::Step;
 use crate::lease::LeaseCommand;
 use crate::mvcc::{
     Compare, CompareResult, CompareTarget, DeleteOp, KeyRange, Op, PutOp, RangeOp, Sort, SortTarget, TxnOp,
 };
-use crate::standby::Step;
+use crate::replicated::{AlarmCause, ProposalId};
 
 impl Envelope {
     /// The bytes that the log carries.
@@ -57,21 +58,6 @@ impl Envelope {
         }
         Ok(Envelope { id, command })
     }
-}
-
-/// Decodes a message and rejects unknown fields, because members would diverge if only some of them ignored one.
-/// Members write the shortest encoding, so a message that shrinks when it is encoded again has lost a field.
-pub(crate) fn decode_strictly<M: Message + Default>(bytes: Bytes) -> Result<M, DecodeError> {
-    let length = bytes.len();
-    let message = M::decode(bytes).map_err(unreadable)?;
-    if message.encoded_len() != length {
-        return Err(DecodeError { reason: "unknown command or field".to_owned(), is_newer: true });
-    }
-    Ok(message)
-}
-
-fn unreadable(error: prost::DecodeError) -> DecodeError {
-    DecodeError { reason: error.to_string(), is_newer: false }
 }
 
 fn missing(field: &str) -> DecodeError {

@@ -9,24 +9,12 @@ use kvorum_core::feature::FeatureLevel;
 use kvorum_core::membership::{Alarm, AlarmKind};
 use kvorum_core::types::{MemberId, Revision};
 
-use super::alarms::AlarmCause;
-use super::history::History;
-use super::incarnations::{INCARNATION_FEATURE_LEVEL, Incarnation};
 use crate::auth::{self, AuthCommand, Identity};
+use crate::import::Step;
 use crate::lease::LeaseCommand;
 use crate::mvcc::{CompareTarget, DeleteOp, KeyRange, Op, PutOp, TxnOp};
-use crate::standby::Step;
+use crate::replicated::{AlarmCause, History, INCARNATION_FEATURE_LEVEL, Incarnation, ProposalId};
 use crate::timeline::{Stamp, Timeline};
-
-/// Identity of a proposal: who proposed it, and that member's own counter.
-/// It lets the origin recognise the answer, and keeps a proposal from being applied twice: each start of a member
-/// counts upwards from a number drawn at random, so that two starts do not meet (see `apply::proposals`).
-/// Origin 0: nobody's, may be applied any number of times.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub struct ProposalId {
-    pub origin: MemberId,
-    pub sequence: u64,
-}
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
@@ -219,12 +207,4 @@ fn txn_puts(op: &TxnOp, matches: fn(&PutOp) -> bool) -> bool {
 pub struct Envelope {
     pub id: ProposalId,
     pub command: Command,
-}
-
-#[derive(Debug, thiserror::Error)]
-#[error("log entry cannot be decoded: {reason}")]
-pub struct DecodeError {
-    pub reason: String,
-    /// The entry is well formed, but has a field or value from a later release.
-    pub is_newer: bool,
 }

@@ -9,11 +9,10 @@ use kvorum_core::types::{LeaseId, LogIndex, Revision, Term};
 use kvorum_storage::segments::Segments;
 
 use super::checkpoint::Checkpoint;
-use super::proposals::Proposals;
-use super::state::Cluster;
 use crate::auth::{AuthImage, AuthStore};
 use crate::lease::LeaseTable;
 use crate::mvcc::{Rebuilt, Store, StoredRecord};
+use crate::replicated::{Cluster, Proposals};
 
 impl Checkpoint {
     /// Visits every record of the key space in order of revision.

@@ -4,8 +4,9 @@ use kvorum_core::membership::{Alarm, Member};
 use kvorum_core::types::{LeaseId, Revision};
 
 use crate::auth::AuthError;
+use crate::import::Import;
 use crate::mvcc::{self, DeleteResult, PutResult, TxnResult};
-use crate::standby::{self, Import};
+use crate::standby;
 
 /// The answer of the replicated state; the same on every member, but that what a write read may be left out where
 /// nobody waits for it.

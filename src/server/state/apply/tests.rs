@@ -11,7 +11,6 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use prost::Message;
 
-use super::proposals::{Proposals, WINDOW};
 use super::{
     Applied, Applier, Command, Envelope, History, Outcome, ProposalId, Rejection, RestoreError, codec,
 };
@@ -19,6 +18,7 @@ use crate::mvcc::{
     Compare, CompareResult, CompareTarget, DeleteOp, EventKind, KeyRange, Op, PutOp, RangeOp, Sort,
     SortTarget, TxnOp,
 };
+use crate::replicated::{Proposals, WINDOW};
 
 /// Applies commands one after the other.
 struct Log {

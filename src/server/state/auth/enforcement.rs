@@ -1,6 +1,10 @@
 //! Whether this member may serve clients while auth is disabled. This is local state, so applying must not read it.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+
+use super::active_users::ActiveUsers;
+use super::readers::Readers;
 
 /// The member's requirement of auth, and a count of the times that it stopped serving anonymous clients.
 #[derive(Debug, Default)]
@@ -8,8 +12,8 @@ pub struct Enforcement {
     is_required: AtomicBool,
     generation: AtomicU64,
     /// Decides whether fair shares of writes are enforced.
-    pub active_users: super::ActiveUsers,
-    pub readers: super::Readers,
+    pub active_users: ActiveUsers,
+    pub readers: Readers,
 }
 
 impl Enforcement {

@@ -27,7 +27,7 @@ impl End {
 }
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct KeySet {
+pub(crate) struct KeySet {
     intervals: Vec<(Bytes, End)>,
 }
 
@@ -53,12 +53,12 @@ impl FromIterator<KeyRange> for KeySet {
 }
 
 impl KeySet {
-    pub(super) fn interval_count(&self) -> usize {
+    pub(crate) fn interval_count(&self) -> usize {
         self.intervals.len()
     }
 
     /// Returns whether the set contains the whole range. As in etcd, an empty range needs its start key.
-    pub(super) fn covers(&self, range: &KeyRange) -> bool {
+    pub(crate) fn covers(&self, range: &KeyRange) -> bool {
         match range {
             KeyRange::One(key) => self.interval_end(key).is_some(),
             KeyRange::Span(start, end) => self.interval_end(start).is_some_and(|last| last.reaches(end)),
@@ -72,7 +72,7 @@ impl KeySet {
     }
 
     /// Returns whether the set contains all `keys`. It visits at most one key per interval.
-    pub(super) fn covers_all(&self, keys: &BTreeSet<Bytes>) -> bool {
+    pub(crate) fn covers_all(&self, keys: &BTreeSet<Bytes>) -> bool {
         let mut next = keys.first();
         while let Some(key) = next {
             next = match self.interval_end(key) {

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::key_set::KeySet;
-use super::{AuthStore, Mode, ROOT};
+use super::store::{AuthStore, Mode, ROOT};
 use crate::mvcc::KeyRange;
 
 /// The keys that a user may still read. The default is none.

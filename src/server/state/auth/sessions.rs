@@ -8,9 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use kvorum_proto::command::auth_change::AuthCommand;
 use parking_lot::Mutex;
-
-use super::AuthCommand;
 
 /// One login.
 #[derive(Debug)]

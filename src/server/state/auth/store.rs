@@ -8,9 +8,11 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use kvorum_proto::authpb::{self, Permission, permission};
+use kvorum_proto::command::auth_change::AuthCommand;
+use kvorum_proto::command::{AuthImage, Login};
 
+use super::error::{AuthError, ensure};
 use super::key_set::KeySet;
-use super::{AuthCommand, AuthError, AuthImage, Login, Mode, ROOT, ensure};
 use crate::mvcc::KeyRange;
 
 const FIRST_REVISION: u64 = 1;
@@ -30,8 +32,17 @@ pub struct AuthStore {
     memory_bytes: OnceLock<usize>,
 }
 
+/// The name of the role that may do everything, and of the user that must hold it while auth is enabled.
+pub const ROOT: &str = "root";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mode {
+    Read,
+    Write,
+}
+
 #[derive(Clone, Debug)]
-pub(super) struct User {
+pub(crate) struct User {
     /// Its roles are sorted.
     record: authpb::User,
     /// The permitted keys for each [`Mode`], merged from the user's roles on first use.
@@ -53,7 +64,7 @@ impl User {
         self.record.roles.binary_search_by(|held| held.as_str().cmp(role))
     }
 
-    pub(super) fn has_role(&self, role: &str) -> bool {
+    pub(crate) fn has_role(&self, role: &str) -> bool {
         self.find_role(role).is_ok()
     }
 
@@ -166,11 +177,11 @@ impl AuthStore {
         self.users.len() + self.roles.len()
     }
 
-    pub(super) fn user(&self, name: &str) -> Option<&User> {
+    pub(crate) fn user(&self, name: &str) -> Option<&User> {
         self.users.get(name.as_bytes()).map(Arc::as_ref)
     }
 
-    pub(super) fn permitted_keys<'a>(&self, user: &'a User, mode: Mode) -> &'a KeySet {
+    pub(crate) fn permitted_keys<'a>(&self, user: &'a User, mode: Mode) -> &'a KeySet {
         user.keys[mode as usize].get_or_init(|| {
             let roles = user.record.roles.iter().filter_map(|role| self.roles.get(role.as_bytes()));
             roles

@@ -15,7 +15,7 @@ use super::AuthCommand::*;
 use super::AuthError::*;
 use super::key_set::KeySet;
 use super::{AuthCommand, AuthError, Identity, ROOT};
-use crate::apply::{Applier, Command, Envelope, ProposalId, Rejection};
+use crate::apply::{Applier, Command, Envelope, Policy, ProposalId, Rejection};
 use crate::lease::LeaseCommand;
 use crate::mvcc::{Compare, CompareResult, CompareTarget, DeleteOp, KeyRange, Op, PutOp, TxnOp};
 
@@ -205,8 +205,7 @@ fn a_revocation_stops_writes_that_are_in_flight() {
 fn lease_checks_are_long_only_with_many_permissions() {
     let mut fixture = Fixture::enabled();
     let txn = Command::Txn(TxnOp { failure: vec![Op::Put(put("a", 1)); 8], ..Default::default() });
-    let cost =
-        |fixture: &Fixture, user| super::Policy::lease_check_cost(&fixture.0.state().auth(), user, &txn);
+    let cost = |fixture: &Fixture, user| Policy::lease_check_cost(&fixture.0.state().auth(), user, &txn);
     assert_eq!((cost(&fixture, ROOT), cost(&fixture, "app")), (0, 16));
     let leased_put = fixture.sign("app", Command::Put(put("a", 1)));
     assert!(!fixture.0.is_long(&leased_put));

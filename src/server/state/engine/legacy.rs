@@ -14,10 +14,10 @@
 //! | Source | Below level | Effect |
 //! |---|---|---|
 //! | `apply/applier.rs` | 2 | `AssignHistory` assigns no ID |
-//! | `apply/alarms.rs` | 3 | `SetShortage` raises no alarm |
+//! | `replicated/alarms.rs` | 3 | `SetShortage` raises no alarm |
 //! | `standby/retention.rs` | 3 | A compaction does not wait for the way back |
-//! | `apply/incarnations.rs` | 4 | `Incarnate` records nothing |
-//! | `apply/state.rs` | 4 | The timeline records nothing |
+//! | `replicated/incarnations.rs` | 4 | `Incarnate` records nothing |
+//! | `replicated/state.rs` | 4 | The timeline records nothing |
 //! | `standby/steps.rs` | That of the step | A staged step is refused |
 
 use std::io::{self, ErrorKind, Read, Write};
@@ -26,7 +26,7 @@ use kvorum_core::feature::FeatureLevel;
 use kvorum_storage::checkpoint::Position;
 use kvorum_storage::checkpoint_stream;
 
-use super::{Engine, Received, Saved};
+use super::handle::{Engine, Received, Saved};
 use crate::apply::{Checkpoint, Restored};
 
 impl Engine {

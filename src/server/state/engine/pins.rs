@@ -12,16 +12,14 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kvorum_core::types::LogIndex;
 use kvorum_storage::Checkpoints;
 use kvorum_storage::segments::Segments;
 use parking_lot::Mutex;
 use prost::Message;
 
-use super::{Engine, Origin};
-use crate::apply::State;
+use crate::mvcc::transfer::Origin;
 use crate::mvcc::{BlockList, Manifest};
-use crate::standby::BuildId;
+use crate::replicated::State;
 
 pub(super) const SNAPSHOT: u64 = 0;
 
@@ -69,7 +67,7 @@ impl Pin {
 }
 
 /// Returns whether an entry or a snapshot that is still to come can use a pin.
-fn is_pending(state: &State, id: u64, index: u64) -> bool {
+pub(super) fn is_pending(state: &State, id: u64, index: u64) -> bool {
     // The applied index moves last, so it is read first.
     state.applied().0.0 < index
         || state.import().and_then(|import| import.build).is_some_and(|build| build.id == id)
@@ -80,7 +78,7 @@ pub(super) struct Pins {
     segments: Arc<Segments>,
     /// Held while a file changes. Locked before `held`.
     writing: Mutex<()>,
-    held: Mutex<BTreeMap<u64, Pin>>,
+    pub(super) held: Mutex<BTreeMap<u64, Pin>>,
     /// The digest of the last offer that filled the disk, and how many bytes of it did so.
     pub(super) overflow: Mutex<Option<(Bytes, u64)>>,
 }
@@ -147,34 +145,5 @@ impl Pins {
         released.into_iter().try_for_each(|(id, _)| self.checkpoints.remove_pin(id))?;
         self.segments.seal()?;
         self.segments.remove_unused()
-    }
-}
-
-impl Engine {
-    /// Does not block.
-    pub fn has_pins(&self) -> bool {
-        !self.pins.held.lock().is_empty()
-    }
-
-    /// Releases the pins that have served their purpose.
-    pub fn release_pins(&self) -> io::Result<()> {
-        let saved = self.latest().map_or(0, |saved| saved.file.position.index + 1);
-        self.pins.release(|id, pin| !is_pending(&self.state, id, pin.index) && pin.adopted_at <= saved)
-    }
-
-    /// Syncs and pins the files that this member has built.
-    pub fn pin_build(&self, id: u64, blocks: BlockList) -> io::Result<BuildId> {
-        self.segments.seal()?;
-        let (origin, digest) = (Origin { build: id, ..Origin::default() }, blocks.digest());
-        self.pins.set(id, Pin { origin, index: id, digest: digest.clone(), blocks, adopted_at: 0 })?;
-        Ok(BuildId { id, digest })
-    }
-
-    /// Returns the files for the entry at `index`, and keeps them until a checkpoint covers it. Does not block.
-    pub fn claim_build(&self, build: &BuildId, index: LogIndex) -> Option<BlockList> {
-        let mut held = self.pins.held.lock();
-        let pin = held.get_mut(&build.id).filter(|pin| pin.digest == build.digest)?;
-        pin.adopted_at = index.0;
-        Some(pin.blocks.clone())
     }
 }

@@ -15,7 +15,8 @@ use std::io;
 
 use kvorum_core::feature::FeatureLevel;
 
-use super::{Engine, TRANSFER_FEATURE_LEVEL};
+use super::handle::Engine;
+use crate::levels::TRANSFER_FEATURE_LEVEL;
 use crate::mvcc::{ChunkUsage, SegmentUsage};
 
 /// Each restart and each defragmentation seals a segment early, and each segment holds a file descriptor. Small

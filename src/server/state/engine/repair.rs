@@ -8,21 +8,18 @@
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
 
-use kvorum_core::feature::FeatureLevel;
 use kvorum_core::membership::Member;
 use kvorum_core::types::Revision;
 use kvorum_storage::Checkpoints;
 use kvorum_storage::checkpoint::Position;
 use kvorum_storage::segments::{ScrubCursor, Segments};
 
+use super::handle::{Engine, Received, is_disk_full, write_checkpoint};
 use super::reclaim::one_step;
-use super::{Engine, Offer, Received, Receiver, Seed, is_disk_full, write_checkpoint};
+use super::transfer::{Receiver, Seed};
 use crate::apply::Checkpoint;
-use crate::mvcc::transfer::Candidates;
+use crate::mvcc::transfer::{Candidates, Offer};
 use crate::mvcc::{RecordId, Records, list_values};
-
-/// The level from which members repair damage instead of stopping.
-pub const REPAIR_FEATURE_LEVEL: FeatureLevel = FeatureLevel(3);
 
 /// A damaged segment that the store or the newest checkpoint still needs.
 #[derive(Debug)]

@@ -7,19 +7,16 @@ use std::io::{self, ErrorKind};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kvorum_core::feature::FeatureLevel;
 use kvorum_storage::Checkpoints;
 use kvorum_storage::segments::Segments;
 
+use super::handle::{Engine, Received, Saved, is_disk_full};
 use super::pins::{Pin, Pins, SNAPSHOT};
-use super::{Engine, Offer, Origin, Part, Received, Saved, Sender, is_disk_full};
 use crate::apply::{Checkpoint, Restored};
+use crate::import::BuildId;
+use crate::levels::TRANSFER_FEATURE_LEVEL;
 use crate::mvcc::BlockList;
-use crate::mvcc::transfer::{Candidates, Inbox};
-use crate::standby::BuildId;
-
-/// The level from which members send segments, adopt builds and write heads files.
-pub const TRANSFER_FEATURE_LEVEL: FeatureLevel = FeatureLevel(3);
+use crate::mvcc::transfer::{Candidates, Inbox, Offer, Origin, Part, Sender};
 
 const SEED_PART_BYTES: usize = 1 << 20;
 

@@ -5,11 +5,11 @@ use std::io;
 use kvorum_storage::Checkpoints;
 use kvorum_storage::checkpoint::CheckpointFile;
 
-use super::REPAIR_FEATURE_LEVEL;
 use super::pins::Pin;
 use crate::apply::{Applier, Checkpoint, Restored};
+use crate::import::BuildId;
+use crate::levels::REPAIR_FEATURE_LEVEL;
 use crate::mvcc::BlockList;
-use crate::standby::BuildId;
 
 /// Reads every value that a checkpoint refers to. Corruption is `InvalidData`.
 pub fn verify(checkpoints: &Checkpoints, file: &CheckpointFile) -> io::Result<()> {

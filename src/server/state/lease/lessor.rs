@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use kvorum_core::types::{LeaseId, LogIndex, Term};
 
-use super::{Lease, LeaseCommand, LeaseTable};
+use super::command::LeaseCommand;
+use super::table::{Lease, LeaseTable};
 
 /// An expiry that has not been applied after this time is proposed again.
 const EXPIRY_RETRY: Duration = Duration::from_secs(3);

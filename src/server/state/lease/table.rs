@@ -15,7 +15,7 @@ use bytes::{Buf, BufMut, Bytes};
 use kvorum_core::space::price::LEASE_BYTES;
 use kvorum_core::types::{LeaseId, LogIndex, Term};
 
-use super::TTL_MAX;
+use super::command::TTL_MAX;
 use crate::mvcc::TOMBSTONE_BYTES;
 
 /// The memory that an attached key counts as, beside the key itself. It needs less, but its tombstone takes its place

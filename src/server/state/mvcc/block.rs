@@ -17,8 +17,7 @@ use bytes::{Buf, Bytes};
 use kvorum_storage::segments::{Compressible, Extent, RecentBases, Segments, StoredValues, VerifiedBases};
 use parking_lot::{RwLock, RwLockUpgradableReadGuard};
 
-use super::log::{fields, records};
-use super::record::Record;
+use super::record::{Record, fields, records};
 
 /// A shorter value gains too little for the time that compression takes.
 pub(super) const COMPRESSED_BYTES_MIN: usize = if cfg!(test) { 60 } else { 1024 };

@@ -8,10 +8,8 @@ use kvorum_storage::segments::Segments;
 
 use super::block::{Block, ValueRef};
 use super::frozen::Frozen;
-use super::log::fields;
 use super::manifest::Manifest;
-use super::rebuilt::parse_all;
-use super::record::Record;
+use super::record::{Record, fields, parse_all};
 use super::revision::Stamp;
 
 /// The first and the last record of a block, dead or not.

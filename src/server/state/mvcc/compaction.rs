@@ -7,37 +7,16 @@
 
 use kvorum_core::types::Revision;
 
+use super::error::Error;
 use super::hash::{Hasher, keep};
-use super::log::{Location, Part, fields};
-use super::store::{Error, Space, Store};
+use super::log::{Location, Part};
+use super::record::fields;
+use super::space::{Space, Trim};
+use super::store::Store;
 use super::write_txn::WriteTxn;
 
 /// Dead records forgotten under one hold of the lock: some 100 microseconds.
 const DEAD_PER_SLICE: usize = if cfg!(test) { 2 } else { 256 };
-
-/// A compaction being carried out.
-#[derive(Debug)]
-pub(super) struct Trim {
-    target: Revision,
-    /// The revision compacted to before.
-    previous: Revision,
-    /// Chunks below it are done.
-    next_chunk: u64,
-    /// None when an earlier attempt may already have removed a part of what is to be hashed.
-    hasher: Option<Hasher>,
-}
-
-impl Trim {
-    fn new(target: Revision, previous: Revision) -> Self {
-        let hasher = Some(Hasher::new(previous, target, true));
-        Trim { target, previous, next_chunk: 0, hasher }
-    }
-
-    /// The work that a checkpoint may have left undone.
-    pub(super) fn again(target: Revision) -> Self {
-        Trim { target, previous: Revision(-1), next_chunk: 0, hasher: None }
-    }
-}
 
 impl WriteTxn<'_> {
     /// Gives up history below `revision`; for a transaction that writes nothing else.

@@ -8,12 +8,9 @@ use bytes::Bytes;
 use kvorum_core::types::Revision;
 
 use super::block::ValueRef;
-use super::estimate::TOMBSTONE_BYTES;
-use super::log::{Location, Log, fields};
-use super::op::KeyRange;
-use super::prefixes::{Cursor, RECORDS_PER_SLICE};
-use super::record::Record;
-use super::store::{Space, Store};
+use super::cost::TOMBSTONE_BYTES;
+use super::log::{Location, Log};
+use super::record::{Record, fields};
 
 /// About what the index takes for a record, beside its head.
 const INDEXED_BYTES: usize = 48;
@@ -39,7 +36,7 @@ pub(super) enum Change {
 }
 
 impl Counts {
-    fn apply(&mut self, record: &Record<'_>, change: Change) {
+    pub(super) fn apply(&mut self, record: &Record<'_>, change: Change) {
         let (stored, live) = match change {
             Change::Added => (1, 1),
             Change::Superseded => (0, -1),
@@ -60,54 +57,32 @@ impl Counts {
     }
 }
 
+/// The first record of a slice. One key may have millions, so a slice can end within its history.
 #[derive(Clone, Debug)]
-struct Counter {
-    prefix: Bytes,
-    counts: Counts,
+pub(super) struct Cursor {
+    pub(super) key: Bytes,
+    pub(super) revision: Revision,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Counter {
+    pub(super) prefix: Bytes,
+    pub(super) counts: Counts,
     /// The first record that is not counted, until the scan has ended.
-    cursor: Option<Cursor>,
+    pub(super) cursor: Option<Cursor>,
 }
 
 impl Counter {
-    fn new(prefix: &[u8]) -> Self {
+    pub(super) fn new(prefix: &[u8]) -> Self {
         let prefix = Bytes::copy_from_slice(prefix);
         let cursor = Some(Cursor { key: prefix.clone(), revision: Revision(0) });
         Counter { prefix, counts: Counts::default(), cursor }
-    }
-
-    fn scan_slice(&mut self, space: &Space) {
-        let Some(cursor) = self.cursor.take() else { return };
-        let (range, mut steps) = (KeyRange::From(cursor.key.clone()), 0);
-        for slot in space.index.range(&range, None, &space.log) {
-            let key = space.index.key(slot, &space.log);
-            if !key.starts_with(&self.prefix) {
-                return;
-            }
-            let from = if key == &cursor.key[..] { cursor.revision } else { Revision(0) };
-            let (mut changes, mut previous) = (space.index.changes_from(slot, from).peekable(), None);
-            while let Some(place) = changes.next() {
-                let record = space.log.record(place.location());
-                let revision = record.stamp.main;
-                // A cursor cannot point between two changes of one revision.
-                if steps >= RECORDS_PER_SLICE && previous != Some(revision) {
-                    self.cursor = Some(Cursor { key: Bytes::copy_from_slice(key), revision });
-                    return;
-                }
-                (steps, previous) = (steps + 1, Some(revision));
-                if revision >= from {
-                    self.counts.apply(&record, Change::Added);
-                    if changes.peek().is_some() {
-                        self.counts.apply(&record, Change::Superseded);
-                    }
-                }
-            }
-        }
     }
 }
 
 /// The counters, in the order of their prefixes, which do not overlap.
 #[derive(Debug, Default)]
-pub(super) struct Counters(Vec<Counter>);
+pub(super) struct Counters(pub(super) Vec<Counter>);
 
 impl Counters {
     /// Applies changes to the records of one key.
@@ -131,51 +106,11 @@ impl Counters {
         Counters(self.0.iter().map(|counter| Counter::new(&counter.prefix)).collect())
     }
 
-    fn get(&self, prefix: &[u8]) -> Option<&Counter> {
+    pub(super) fn get(&self, prefix: &[u8]) -> Option<&Counter> {
         self.0.get(self.0.binary_search_by(|counter| counter.prefix[..].cmp(prefix)).ok()?)
     }
 
-    fn first_incomplete(&self) -> Option<usize> {
+    pub(super) fn first_incomplete(&self) -> Option<usize> {
         self.0.iter().position(|counter| counter.cursor.is_some())
-    }
-}
-
-impl Store {
-    /// Counts exactly these prefixes from now on. They must be in order.
-    pub(crate) fn count_prefixes<'a>(&self, prefixes: impl Iterator<Item = &'a [u8]>) {
-        self.alter(|space| {
-            let old = std::mem::take(&mut space.index.counters);
-            let counters =
-                prefixes.map(|prefix| old.get(prefix).cloned().unwrap_or_else(|| Counter::new(prefix)));
-            space.index.counters = Counters(counters.collect());
-        });
-        // This wakes the thread that trims.
-        self.compaction_decided();
-    }
-
-    /// Returns the totals of a prefix, and whether they are complete.
-    pub(crate) fn counts(&self, prefix: &[u8]) -> (Counts, bool) {
-        let space = self.read();
-        space
-            .index
-            .counters
-            .get(prefix)
-            .map(|counter| (counter.counts, counter.cursor.is_none()))
-            .unwrap_or_default()
-    }
-
-    /// Counts one slice, and returns whether there was one.
-    pub(crate) fn count_once(&self) -> bool {
-        if self.read().index.counters.first_incomplete().is_none() {
-            return false;
-        }
-        self.alter(|space| {
-            let mut counters = std::mem::take(&mut space.index.counters);
-            if let Some(position) = counters.first_incomplete() {
-                counters.0[position].scan_slice(space);
-            }
-            space.index.counters = counters;
-        });
-        true
     }
 }

@@ -3,6 +3,7 @@
 use std::ops::ControlFlow;
 
 use super::checked::CheckedValues;
+use super::cost::SOON_DONE_KEYS;
 use super::entry::Entry;
 use super::op::{CompareTarget, DeleteOp, KeyRange, Op, PutOp, TxnOp};
 use super::store::Store;
@@ -10,8 +11,6 @@ use super::txn::all_hold;
 use super::view::View;
 use super::write_txn::IsAwaited;
 
-/// A write that looks at more keys than these takes longer than a millisecond or so.
-pub(crate) const SOON_DONE_KEYS: usize = 1000;
 /// Reading this many bytes takes about as long as moving to another thread and back.
 pub(super) const QUICK_BYTES_MAX: usize = 32 << 10;
 

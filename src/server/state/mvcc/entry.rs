@@ -11,10 +11,9 @@ use std::sync::Arc;
 use kvorum_storage::segments::RecentBases;
 
 use super::block::{Block, ValueRef};
-use super::log::{fields, parse};
+use super::error::Error;
 use super::op::{Event, EventKind, KeyValue};
-use super::record::{Fields, Record};
-use super::store::Error;
+use super::record::{Fields, Record, fields, parse};
 
 /// A read of this many entries may cache the blocks of its scattered values.
 const LONG_READ_ENTRIES_MIN: usize = 64;

@@ -5,19 +5,16 @@ use std::ops::ControlFlow;
 use kvorum_core::types::Revision;
 
 use super::block::ValueRef;
+use super::cost::{TOMBSTONE_BYTES, of_key_value};
 use super::op::{KeyRange, Op, PutOp, RangeOp, SortTarget, TxnOp};
 use super::range::{passes, resolve_revision, wanted};
 use super::record::Fields;
-use super::store::{Space, Store};
+use super::space::Space;
+use super::store::Store;
 use super::view::{PinnedView, View};
 
 /// The memory for an entry and its sort key.
 const PLANNED_KEY_BYTES: usize = 48;
-/// The memory for a key-value and its encoded revisions.
-const LOADED_KEY_BYTES: usize = 128;
-
-/// The memory that deleting a key adds to the index until the next compaction, beside a copy of the key.
-pub const TOMBSTONE_BYTES: u64 = kvorum_core::space::price::INDEX_BYTES;
 
 /// The keys that a write deletes, and the memory of their tombstones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -130,11 +127,6 @@ fn of_range(view: &mut impl View, op: &RangeOp) -> usize {
     });
     let loaded = usize::try_from(op.limit).ok().filter(|limit| *limit > 0 && !sorts_values).unwrap_or(keys);
     keys * PLANNED_KEY_BYTES + total.min(largest.saturating_mul(loaded))
-}
-
-/// The data is in memory twice: loaded and encoded.
-pub(super) fn of_key_value(bytes: usize) -> usize {
-    LOADED_KEY_BYTES + 2 * bytes
 }
 
 fn scan_sizes(

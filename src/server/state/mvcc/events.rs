@@ -11,11 +11,14 @@ use std::sync::{Arc, Weak};
 use kvorum_core::types::Revision;
 
 use super::block::Block;
-use super::effort::SOON_DONE_KEYS;
+use super::cost::SOON_DONE_KEYS;
 use super::entry::Entry;
-use super::log::{Location, Log, Part, fields, parse, records};
+use super::error::Error;
+use super::log::{Location, Log, Part};
 use super::op::{Event, EventKind, KeyRange, KeyValue};
-use super::store::{Error, Space, Store};
+use super::record::{fields, parse, records};
+use super::space::Space;
+use super::store::Store;
 
 /// The events of each revision, oldest first, and the revision to go on from.
 pub type History = (Vec<(Revision, Vec<Event>)>, Revision);

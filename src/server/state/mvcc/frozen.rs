@@ -10,10 +10,11 @@ use kvorum_storage::segments::{Segments, VerifiedBases};
 
 use super::block::{COMPRESSED_BYTES_MIN, ValueRef};
 use super::hash::HashKv;
-use super::log::{self, SharedChunk};
+use super::log::SharedChunk;
 use super::manifest::Manifest;
-use super::record::Record;
-use super::store::{Space, Store};
+use super::record::{self, Record};
+use super::space::Space;
+use super::store::Store;
 
 /// One row of etcd's `key` bucket.
 #[derive(Clone, Copy, Debug)]
@@ -44,7 +45,7 @@ impl Frozen {
         let mut bases = VerifiedBases::default();
         for chunk in &self.chunks {
             let records = chunk.block.expand(&chunk.dead, &mut bases)?;
-            for (_, Record { stamp, tombstone, body, .. }) in log::records(&records) {
+            for (_, Record { stamp, tombstone, body, .. }) in record::records(&records) {
                 visit(StoredRecord { main: stamp.main, sub: stamp.sub, is_tombstone: tombstone, body })?;
             }
         }
@@ -105,7 +106,7 @@ impl Frozen {
 
 /// Compresses each value in one of [`Frozen::pieces`]. Returns `None` if none shrinks.
 pub(crate) fn pack_piece(piece: &[u8]) -> Option<Vec<u8>> {
-    let values = log::records(piece).map(|(_, record)| log::fields(&record).value);
+    let values = record::records(piece).map(|(_, record)| record::fields(&record).value);
     compression::pack(piece, values.filter(|value| value.len() >= COMPRESSED_BYTES_MIN))
 }
 

@@ -13,12 +13,10 @@ use std::collections::HashSet;
 
 use bytes::Bytes;
 use kvorum_core::types::Revision;
-use kvorum_storage::segments::VerifiedBases;
 
 use super::block::ValueRef;
 use super::log::Part;
 use super::record::Record;
-use super::store::{Error, Store};
 
 /// Hashes of the last compactions that are kept.
 const HASHES_MAX: usize = 10;
@@ -36,7 +34,7 @@ pub struct HashKv {
 #[derive(Clone, Debug)]
 pub(super) struct Hasher {
     compacted: Revision,
-    through: Revision,
+    pub(super) through: Revision,
     /// A compaction's own hash: its rule counts a tombstone at `through` as living.
     is_compaction: bool,
     /// CRC by the rule, and CRC of everything as long as no living revision was met.
@@ -112,74 +110,10 @@ fn append_row(crc: u32, head: &Record<'_>, buffer: &mut Vec<u8>) -> u32 {
     if after.is_empty() { crc } else { crc32c::crc32c_append(crc, after) }
 }
 
-/// Keeps a compaction's hash for [`Store::hash_kv`].
+/// Keeps a compaction's hash for `Store::hash_kv`.
 pub(super) fn keep(hashes: &mut Vec<HashKv>, hash: HashKv) {
     hashes.push(hash);
     hashes.sort_by_key(|hash| hash.hash_revision);
     let surplus = hashes.len().saturating_sub(HASHES_MAX);
     hashes.drain(..surplus);
-}
-
-impl Store {
-    /// The hash of history up to `revision` (0: now), and the store's revision then. It is an answer for the ages
-    /// only at one compacted revision: compare hashes that share both revisions. May take a while;
-    /// waits for running compactions, so call it where blocking is allowed.
-    ///
-    /// # Errors
-    /// [`Error::Compacted`] and [`Error::FutureRevision`].
-    pub fn hash_kv(&self, revision: Revision) -> Result<(HashKv, Revision), Error> {
-        self.hash(revision, true)
-    }
-
-    /// The same, counted from the records themselves even where a compaction has left its own hash. Only
-    /// such hashes tell whether two members hold the same: a compaction's has a rule of its own, and a
-    /// member that was restored never took it.
-    ///
-    /// # Errors
-    /// [`Error::Compacted`] and [`Error::FutureRevision`].
-    pub fn hash_anew(&self, revision: Revision) -> Result<(HashKv, Revision), Error> {
-        self.hash(revision, false)
-    }
-
-    fn hash(&self, revision: Revision, takes_kept: bool) -> Result<(HashKv, Revision), Error> {
-        loop {
-            self.finish_compaction();
-            let space = self.read();
-            let mut kept = space.hashes.iter().filter(|_| takes_kept);
-            if let Some(hash) = kept.find(|hash| hash.hash_revision == revision) {
-                return Ok((*hash, space.revision));
-            }
-            if revision.0 > 0 && revision < space.compacted {
-                return Err(Error::Compacted);
-            }
-            if revision > space.revision {
-                return Err(Error::FutureRevision);
-            }
-            let (now, compacted, epoch) = (space.revision, space.compacted, space.epoch);
-            let through = if revision.0 == 0 { now } else { revision };
-            let _pin = self.pin(&space);
-            drop(space);
-            let mut hasher = Hasher::new(compacted, through, false);
-            if self.hash_chunks(&mut hasher, epoch)? {
-                return Ok((hasher.finish(), now));
-            }
-        }
-    }
-
-    /// False when a restored store took this one's place meanwhile.
-    fn hash_chunks(&self, hasher: &mut Hasher, epoch: u64) -> Result<bool, Error> {
-        let mut chunk = 0;
-        let mut bases = VerifiedBases::default();
-        loop {
-            let space = self.read();
-            if space.epoch != epoch {
-                return Ok(false);
-            }
-            let Some(part) = space.log.part(chunk, Revision(0), hasher.through) else { return Ok(true) };
-            drop(space);
-            chunk = part.chunk + 1;
-            part.block.verify(&part.dead, &mut bases)?;
-            hasher.update(&part);
-        }
-    }
 }

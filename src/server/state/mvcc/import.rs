@@ -4,13 +4,13 @@ use std::collections::HashMap;
 
 use kvorum_core::types::{LeaseId, Revision};
 
-use super::compaction::Trim;
-use super::effort::SOON_DONE_KEYS;
+use super::cost::SOON_DONE_KEYS;
 use super::frozen::StoredRecord;
 use super::load::continues;
 use super::op::{Event, EventKind};
 use super::record::Record;
-use super::store::{Space, Store};
+use super::space::{Space, Trim};
+use super::store::Store;
 use super::write_txn::LeaseChange;
 
 /// Imported revisions and versions may not exceed this, so that later writes cannot overflow.

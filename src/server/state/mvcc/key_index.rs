@@ -19,8 +19,8 @@ use std::ops::Bound;
 
 use kvorum_core::types::Revision;
 
+use super::cost::TOMBSTONE_BYTES;
 use super::counters::{Change, Counters};
-use super::estimate::TOMBSTONE_BYTES;
 use super::log::{Location, Log};
 use super::op::KeyRange;
 use super::ordered::{Keys, LiveCount, Ordered, Position};

@@ -8,14 +8,7 @@ use super::key_index::{Place, Version};
 use super::log::Location;
 use super::record::{Fields, Record};
 use super::revision::Stamp;
-use super::store::Space;
-
-/// The end of the loaded records. It is valid only until the first write or compaction.
-#[derive(Default)]
-pub(super) struct LoadCursor {
-    pub(super) last: Stamp,
-    bump_marker: Option<Location>,
-}
+use super::space::Space;
 
 /// The create revision and version of a key, or `None` if the key does not exist.
 pub(super) type Generation = Option<(Revision, i64)>;

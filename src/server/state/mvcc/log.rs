@@ -16,7 +16,7 @@ use kvorum_storage::compression::Unpacked;
 
 use super::block::{Block, BlockBuilder, ValueRef};
 use super::entry::Entry;
-use super::record::{Draft, DraftPut, Fields, Record};
+use super::record::{Draft, DraftPut, Fields, Record, fields, parse};
 
 /// A chunk is sealed once its heads and values reach this size.
 /// Bounds what one slow reader of one value can pin, and what a rewrite does under the lock.
@@ -110,29 +110,6 @@ impl Part {
             (offset, record, by)
         })
     }
-}
-
-/// Every record of a chunk's content with its offset.
-pub(super) fn records(data: &[u8]) -> impl Iterator<Item = (usize, Record<'_>)> {
-    let mut offset = 0;
-    std::iter::from_fn(move || {
-        if offset == data.len() {
-            return None;
-        }
-        let record = parse(&data[offset..]);
-        let at = offset;
-        offset += record.len;
-        Some((at, record))
-    })
-}
-
-/// Every record in the log was encoded by us or checked when it was restored.
-pub(super) fn parse(bytes: &[u8]) -> Record<'_> {
-    Record::parse(bytes).expect("a record of the revision log is whole")
-}
-
-pub(super) fn fields<'a>(record: &Record<'a>) -> Fields<'a> {
-    record.fields().expect("a record of the revision log holds a key-value")
 }
 
 #[derive(Default)]

@@ -2,11 +2,13 @@
 //! Results depend on no clock and no randomness.
 //!
 //! `op` defines the requests and `store` is the handle. `range`, `txn` and `write_txn` run requests, `events` and
-//! `hash` walk the history, and `compaction` discards it. Below them, `key_index` maps keys to the `log` of
+//! `hashing` walk the history, and `compaction` discards it. Below them, `key_index` maps keys to the `log` of
 //! `record`s. The log keeps keys and revisions in memory and values on disk (`block`).
 
 mod op;
+mod error;
 mod store;
+mod space;
 mod view;
 mod range;
 mod txn;
@@ -15,8 +17,11 @@ mod recorder;
 mod effort;
 mod estimate;
 mod prefixes;
+mod counting;
 mod counters;
+mod cost;
 mod events;
+mod hashing;
 mod hash;
 mod compaction;
 mod rewrite;
@@ -42,9 +47,13 @@ mod revision;
 
 pub use block_list::BlockList;
 pub(crate) use checked::CheckedValues;
-pub(crate) use effort::{QuickReads, SOON_DONE_KEYS};
+pub(crate) use cost::SOON_DONE_KEYS;
+pub use cost::TOMBSTONE_BYTES;
+pub(crate) use effort::QuickReads;
 pub use entry::Entry;
-pub use estimate::{Deletes, TOMBSTONE_BYTES};
+pub use error::Error;
+pub(crate) use error::WriteError;
+pub use estimate::Deletes;
 pub use events::History;
 pub use frozen::StoredRecord;
 pub(crate) use frozen::{Frozen, pack_piece};
@@ -57,8 +66,7 @@ pub(crate) use rebuilt::Rebuilt;
 pub(crate) use repair::list_values;
 pub use repair::{FoundRecords, RecordId, Records};
 pub(crate) use rewrite::{ChunkUsage, SegmentUsage};
-pub(crate) use store::WriteError;
-pub use store::{Error, Store};
+pub use store::Store;
 pub use write_txn::{IsAwaited, Leases};
 pub(crate) use write_txn::{LeaseChange, WriteTxn};
 

@@ -7,8 +7,8 @@ use kvorum_core::types::Revision;
 use kvorum_proto::mvccpb;
 use prost::Message;
 
+use super::error::{Error, WriteError};
 use super::op::*;
-use super::store::{Error, WriteError};
 use super::{Event, HashKv};
 
 type Map = BTreeMap<Bytes, KeyValue>;

@@ -11,8 +11,10 @@ use kvorum_core::types::Revision;
 use super::checked::CheckedValues;
 use super::effort::QUICK_BYTES_MAX;
 use super::entry::Entry;
+use super::error::Error;
 use super::op::{KeyRange, KeyValue, Op, PutOp, TxnOp};
-use super::store::{Error, Space, Store};
+use super::space::Space;
+use super::store::Store;
 use super::txn::all_hold;
 use super::view::View;
 

@@ -15,12 +15,13 @@ use std::cmp::Reverse;
 use bytes::Bytes;
 use kvorum_core::types::Revision;
 
+use super::cost::RECORDS_PER_SLICE;
+use super::counters::Cursor;
 use super::op::KeyRange;
-use super::store::{Space, Store};
+use super::space::Space;
+use super::store::Store;
 use super::view::View;
 
-/// The records that are visited under one hold of the lock.
-pub(super) const RECORDS_PER_SLICE: usize = if cfg!(test) { 3 } else { 500 };
 /// Only this much of a key decides its group.
 pub const PREFIX_BYTES_MAX: usize = 512;
 
@@ -74,13 +75,6 @@ impl Store {
             tally.finish(at)
         })
     }
-}
-
-/// The first record of a slice. One key may have millions, so a slice can end within its history.
-#[derive(Clone, Debug)]
-pub(super) struct Cursor {
-    pub(super) key: Bytes,
-    pub(super) revision: Revision,
 }
 
 /// Returns the start of the next slice, if there is one.

@@ -8,10 +8,11 @@ use kvorum_core::types::Revision;
 
 use super::block::ValueRef;
 use super::entry::Entry;
-use super::op::{KeyValue, RangeOp, RangeResult, Sort, SortTarget};
+use super::error::Error;
+use super::op::{KeyRange, KeyValue, RangeOp, RangeResult, Sort, SortTarget};
 use super::record::Fields;
-use super::store::Error;
-use super::view::View;
+use super::store::Store;
+use super::view::{PinnedView, View};
 
 /// A plan lives until its response is sent, so it keeps little spare capacity.
 const SPARE_ENTRIES_MAX: usize = 1024;
@@ -64,6 +65,44 @@ impl PlannedRange {
 
     fn with(&self, kvs: Vec<KeyValue>) -> RangeResult {
         RangeResult { revision: self.revision, kvs, count: self.count, more: self.more }
+    }
+}
+
+impl Store {
+    /// Reads a range. Large ranges are read in slices, all at one revision, so that writers never wait long.
+    ///
+    /// # Errors
+    /// [`Error::Compacted`] and [`Error::FutureRevision`] for the revision asked for.
+    pub fn range(&self, op: &RangeOp) -> Result<RangeResult, Error> {
+        self.plan_range(op)?.load()
+    }
+
+    /// Like [`Store::range`], but leaves the values unread.
+    pub fn plan_range(&self, op: &RangeOp) -> Result<PlannedRange, Error> {
+        self.plan(op, Count::All)
+    }
+
+    /// Like [`Store::plan_range`], but neither visits nor counts the keys beyond the limit. Reading a range in pieces
+    /// therefore takes linear time.
+    pub fn plan_range_piece(&self, op: &RangeOp) -> Result<PlannedRange, Error> {
+        self.plan(op, Count::Met)
+    }
+
+    /// Like [`Store::plan_range`], or [`Store::plan_range_piece`] unless `counts_all`. Returns `None` if that would
+    /// take long or wait for the disk.
+    pub fn try_plan_range(&self, op: &RangeOp, counts_all: bool) -> Option<Result<PlannedRange, Error>> {
+        let count = if counts_all { Count::All } else { Count::Met };
+        match op.range {
+            KeyRange::One(_) => Some(self.plan(op, count)),
+            _ => PinnedView::nonblocking(self).run(|view| plan(view, op, count)),
+        }
+    }
+
+    fn plan(&self, op: &RangeOp, count: Count) -> Result<PlannedRange, Error> {
+        if let KeyRange::One(_) = op.range {
+            return plan(&mut &*self.read(), op, count);
+        }
+        self.at_one_revision(|view| plan(view, op, count))
     }
 }
 

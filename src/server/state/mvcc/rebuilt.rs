@@ -9,13 +9,13 @@ use kvorum_storage::segments::Segments;
 
 use super::block::{Block, ValueRef};
 use super::block_list::BlockList;
-use super::compaction::Trim;
 use super::frozen::{Frozen, StoredRecord};
 use super::hash::HashKv;
 use super::log::Location;
 use super::manifest::Manifest;
-use super::record::Record;
-use super::store::{Space, Store};
+use super::record::parse_all;
+use super::space::{Space, Trim};
+use super::store::Store;
 
 /// The offset in a [`Location`] must be lower.
 const HEAD_OFFSET_MAX: usize = 1 << 22;
@@ -135,16 +135,4 @@ impl Rebuilt {
         }
         Ok(())
     }
-}
-
-/// Parses at least one record, and returns each with its offset.
-pub(super) fn parse_all(data: &[u8]) -> Result<Vec<(usize, Record<'_>)>, String> {
-    let (mut records, mut offset) = (Vec::new(), 0);
-    while records.is_empty() || offset < data.len() {
-        let record =
-            Record::parse(&data[offset..]).ok_or_else(|| format!("truncated record at byte {offset}"))?;
-        records.push((offset, record));
-        offset += record.len;
-    }
-    Ok(records)
 }

@@ -233,6 +233,41 @@ fn take_int(rest: &mut &[u8], tag: u8) -> Option<i64> {
     Some(decode_varint(rest).ok()? as i64)
 }
 
+/// Every record of a chunk's content with its offset.
+pub(super) fn records(data: &[u8]) -> impl Iterator<Item = (usize, Record<'_>)> {
+    let mut offset = 0;
+    std::iter::from_fn(move || {
+        if offset == data.len() {
+            return None;
+        }
+        let record = parse(&data[offset..]);
+        let at = offset;
+        offset += record.len;
+        Some((at, record))
+    })
+}
+
+/// Every record in the log was encoded by us or checked when it was restored.
+pub(super) fn parse(bytes: &[u8]) -> Record<'_> {
+    Record::parse(bytes).expect("a record of the revision log is whole")
+}
+
+pub(super) fn fields<'a>(record: &Record<'a>) -> Fields<'a> {
+    record.fields().expect("a record of the revision log holds a key-value")
+}
+
+/// Parses at least one record, and returns each with its offset.
+pub(super) fn parse_all(data: &[u8]) -> Result<Vec<(usize, Record<'_>)>, String> {
+    let (mut records, mut offset) = (Vec::new(), 0);
+    while records.is_empty() || offset < data.len() {
+        let record =
+            Record::parse(&data[offset..]).ok_or_else(|| format!("truncated record at byte {offset}"))?;
+        records.push((offset, record));
+        offset += record.len;
+    }
+    Ok(records)
+}
+
 #[cfg(test)]
 mod tests {
     use kvorum_proto::mvccpb;

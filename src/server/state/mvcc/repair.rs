@@ -13,9 +13,7 @@ use kvorum_core::types::Revision;
 use kvorum_storage::segments::Segments;
 
 use super::block::ValueRef;
-use super::log::fields;
-use super::rebuilt::parse_all;
-use super::record::{Fields, Record};
+use super::record::{Fields, Record, fields, parse_all};
 use super::store::Store;
 
 /// A record's revision and subrevision.

@@ -10,7 +10,8 @@ use kvorum_storage::segments::Segments;
 use super::block::{Block, BlockBuilder, ValueRef};
 use super::log::{Garbage, Location, SharedChunk};
 use super::record::Record;
-use super::store::{Space, Store};
+use super::space::Space;
+use super::store::Store;
 
 /// Chunks that are examined under one hold of the lock.
 const CHUNKS_PER_SLICE: usize = 1000;

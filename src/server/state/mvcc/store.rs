@@ -6,62 +6,22 @@
 //!
 //! Lock order: trimming, space, pins.
 
-use std::collections::{BTreeMap, VecDeque};
-use std::io;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use kvorum_core::types::{LeaseId, Revision};
 use kvorum_storage::compression::Unpacked;
 use kvorum_storage::segments::Segments;
-use parking_lot::{Condvar, Mutex, MutexGuard, RwLock, RwLockReadGuard};
+use parking_lot::{Condvar, Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-use super::compaction::Trim;
 use super::entry::Entry;
-use super::hash::HashKv;
-use super::key_index::{KeyIndex, Place};
-use super::load::LoadCursor;
-use super::log::Log;
-use super::op::{Event, KeyRange, KeyValue, RangeOp, RangeResult, TxnOp, TxnResult};
-use super::range::{self, Count, PlannedRange};
+use super::op::{Event, KeyRange, KeyValue};
 use super::recorder::EventLimit;
-use super::txn;
-use super::view::PinnedView;
-use super::write_txn::WriteTxn;
+use super::space::Space;
 
 /// What an empty store counts as, one page: etcdctl divides by the size, and etcd's is never 0.
 const EMPTY_BYTES: u64 = 4096;
-
-/// Why the key space refuses a read or a compaction.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Error {
-    #[error("required revision has been compacted")]
-    Compacted,
-    #[error("required revision is a future revision")]
-    FutureRevision,
-    /// A value is corrupt or unreadable on this member, which will repair it or stop.
-    #[error("cannot read a value from this member's disk")]
-    Storage,
-}
-
-/// The segments keep the cause of a failed read.
-impl From<io::Error> for Error {
-    fn from(_: io::Error) -> Self {
-        Error::Storage
-    }
-}
-
-/// Why a write is refused.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum WriteError {
-    #[error(transparent)]
-    Read(#[from] Error),
-    /// `ignore_value` or `ignore_lease` on a key that does not exist.
-    #[error("key not found")]
-    KeyNotFound,
-    #[error("requested lease not found")]
-    LeaseNotFound,
-}
 
 /// A handle on the key space: cheap to clone, usable from any thread.
 #[derive(Clone)]
@@ -82,50 +42,6 @@ struct Shared {
     /// Told when a pin goes, a compaction comes, or the store closes.
     changed: Condvar,
     import_session: AtomicU64,
-}
-
-/// The key space itself.
-pub(super) struct Space {
-    pub(super) log: Log,
-    pub(super) index: KeyIndex,
-    /// Revision of the last write.
-    pub(super) revision: Revision,
-    /// Reads below it are refused; -1 until the first compaction.
-    pub(super) compacted: Revision,
-    /// Keys that exist at `revision`.
-    pub(super) key_count: u64,
-    /// Compactions that were decided but whose dead records are not all forgotten yet, oldest first.
-    pub(super) trims: VecDeque<Trim>,
-    /// Hashes taken by the last compactions, in order of revision.
-    pub(super) hashes: Vec<HashKv>,
-    /// Counts how often a restored space took the place of another.
-    pub(super) epoch: u64,
-    pub(super) loaded: LoadCursor,
-    /// The last revision that changed many keys, if it was written since this space was restored.
-    pub(super) last_large_write: Revision,
-}
-
-impl Space {
-    pub(super) fn new() -> Self {
-        Space {
-            log: Log::default(),
-            index: KeyIndex::default(),
-            revision: Revision(1),
-            compacted: Revision(-1),
-            key_count: 0,
-            trims: VecDeque::new(),
-            hashes: Vec::new(),
-            epoch: 0,
-            loaded: LoadCursor::default(),
-            last_large_write: Revision(0),
-        }
-    }
-
-    /// The change of `key` that a read at `at` sees, if the key exists then.
-    pub(super) fn find(&self, key: &[u8], at: Revision) -> Option<Place> {
-        let slot = self.index.slot(key, &self.log)?;
-        self.index.seen_at(slot, at, &self.log).filter(|place| !place.is_tombstone())
-    }
 }
 
 /// Revisions from which on running reads still need, with the number of reads.
@@ -187,6 +103,10 @@ impl Store {
     /// The store may have grown between the estimate and the write.
     pub fn limit_write_responses(&self, bytes: usize) {
         self.shared.response_bytes_max.store(bytes, Ordering::Relaxed);
+    }
+
+    pub(super) fn event_limit(&self) -> Option<&EventLimit> {
+        self.shared.event_limit.get()
     }
 
     pub(super) fn response_bytes_max(&self) -> usize {
@@ -310,64 +230,6 @@ impl Store {
         EMPTY_BYTES + self.read().log.live_bytes()
     }
 
-    /// Reads a range. Large ranges are read in slices, all at one revision, so that writers never wait long.
-    ///
-    /// # Errors
-    /// [`Error::Compacted`] and [`Error::FutureRevision`] for the revision asked for.
-    pub fn range(&self, op: &RangeOp) -> Result<RangeResult, Error> {
-        self.plan_range(op)?.load()
-    }
-
-    /// Like [`Store::range`], but leaves the values unread.
-    pub fn plan_range(&self, op: &RangeOp) -> Result<PlannedRange, Error> {
-        self.plan(op, Count::All)
-    }
-
-    /// Like [`Store::plan_range`], but neither visits nor counts the keys beyond the limit. Reading a range in pieces
-    /// therefore takes linear time.
-    pub fn plan_range_piece(&self, op: &RangeOp) -> Result<PlannedRange, Error> {
-        self.plan(op, Count::Met)
-    }
-
-    /// Like [`Store::plan_range`], or [`Store::plan_range_piece`] unless `counts_all`. Returns `None` if that would
-    /// take long or wait for the disk.
-    pub fn try_plan_range(&self, op: &RangeOp, counts_all: bool) -> Option<Result<PlannedRange, Error>> {
-        let count = if counts_all { Count::All } else { Count::Met };
-        match op.range {
-            KeyRange::One(_) => Some(self.plan(op, count)),
-            _ => PinnedView::nonblocking(self).run(|view| range::plan(view, op, count)),
-        }
-    }
-
-    /// Like [`Store::read_txn`], but returns `None` if the read is long, is large or would wait for the disk.
-    pub fn try_read_txn(&self, op: &TxnOp) -> Option<Result<TxnResult, Error>> {
-        PinnedView::nonblocking(self).run(|view| txn::read_only(view, op))
-    }
-
-    fn plan(&self, op: &RangeOp, count: Count) -> Result<PlannedRange, Error> {
-        if let KeyRange::One(_) = op.range {
-            return range::plan(&mut &*self.read(), op, count);
-        }
-        self.at_one_revision(|view| range::plan(view, op, count))
-    }
-
-    /// Runs a transaction that holds reads only, all of it at one revision.
-    ///
-    /// # Errors
-    /// As [`Store::range`], for any read on the path that the compares choose.
-    pub fn read_txn(&self, op: &TxnOp) -> Result<TxnResult, Error> {
-        self.at_one_revision(|view| txn::read_only(view, op))
-    }
-
-    /// Runs a read, again if a restored store took this one's place and no longer has the revision.
-    pub(super) fn at_one_revision<T>(&self, read: impl Fn(&mut PinnedView<'_>) -> T) -> T {
-        loop {
-            if let Some(result) = PinnedView::now(self).run(&read) {
-                return result;
-            }
-        }
-    }
-
     /// The key as it was at `revision`; None when it did not exist, or when that is not known any more.
     pub fn get_at(&self, key: &[u8], revision: Revision) -> Option<KeyValue> {
         Entry::load(&[self.find_at(key, revision)?]).ok()?.pop()
@@ -398,9 +260,8 @@ impl Store {
         self.shared.space.read()
     }
 
-    /// The one way to change the store; for the Applier alone.
-    pub(crate) fn write(&self) -> WriteTxn<'_> {
-        WriteTxn::new(self, self.shared.space.write(), self.shared.event_limit.get())
+    pub(super) fn lock_for_write(&self) -> RwLockWriteGuard<'_, Space> {
+        self.shared.space.write()
     }
 
     /// Runs `change` with all readers shut out.

@@ -11,10 +11,10 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use std::collections::VecDeque;
 
+use super::error::{Error, WriteError};
 use super::model::Model;
 use super::op::*;
 use super::range::{self, Count};
-use super::store::{Error, WriteError};
 use super::view::PinnedView;
 use super::{Event, History, Leases, Rebuilt, Store};
 

@@ -8,15 +8,31 @@ use std::ops::ControlFlow;
 
 use kvorum_core::types::Revision;
 
+use super::error::{Error, WriteError};
 use super::op::{Compare, CompareResult, CompareTarget, KeyValue, Op, OpResult, RangeOp, TxnOp, TxnResult};
 use super::range::{self, Count};
 use super::record::Fields;
-use super::store::{Error, WriteError};
-use super::view::View;
+use super::store::Store;
+use super::view::{PinnedView, View};
 use super::write_txn::{IsAwaited, Leases, WriteTxn};
 
 /// For each transaction on the chosen path, in the order of its steps, whether its compares hold.
 type Path = Vec<bool>;
+
+impl Store {
+    /// Like [`Store::read_txn`], but returns `None` if the read is long, is large or would wait for the disk.
+    pub fn try_read_txn(&self, op: &TxnOp) -> Option<Result<TxnResult, Error>> {
+        PinnedView::nonblocking(self).run(|view| read_only(view, op))
+    }
+
+    /// Runs a transaction that holds reads only, all of it at one revision.
+    ///
+    /// # Errors
+    /// As [`Store::range`], for any read on the path that the compares choose.
+    pub fn read_txn(&self, op: &TxnOp) -> Result<TxnResult, Error> {
+        self.at_one_revision(|view| read_only(view, op))
+    }
+}
 
 impl WriteTxn<'_> {
     /// Runs a transaction. What it reads is left out of the answer unless somebody waits for it; whether it is

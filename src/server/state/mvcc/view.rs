@@ -5,9 +5,11 @@ use std::ops::ControlFlow;
 use kvorum_core::types::Revision;
 
 use super::entry::Entry;
+use super::error::Error;
 use super::key_index::Place;
 use super::op::{KeyRange, KeyValue};
-use super::store::{Error, Pin, Space, Store};
+use super::space::Space;
+use super::store::{Pin, Store};
 
 /// The keys that a scan visits under one hold of the lock.
 const KEYS_PER_SLICE: usize = if cfg!(test) { 3 } else { 1000 };
@@ -192,5 +194,16 @@ impl View for PinnedView<'_> {
         let kvs = Entry::load_cached(entries);
         self.is_abandoned |= kvs.is_none();
         kvs.ok_or(Error::Storage)
+    }
+}
+
+impl Store {
+    /// Runs a read, again if a restored store took this one's place and no longer has the revision.
+    pub(super) fn at_one_revision<T>(&self, read: impl Fn(&mut PinnedView<'_>) -> T) -> T {
+        loop {
+            if let Some(result) = PinnedView::now(self).run(&read) {
+                return result;
+            }
+        }
     }
 }

@@ -13,9 +13,9 @@ use kvorum_core::types::{LeaseId, Revision};
 use parking_lot::RwLockWriteGuard;
 
 use super::checked::CheckedValues;
-use super::effort::SOON_DONE_KEYS;
+use super::cost::{SOON_DONE_KEYS, of_key_value};
 use super::entry::Entry;
-use super::estimate::of_key_value;
+use super::error::{Error, WriteError};
 use super::key_index::{Place, Version};
 use super::op::{DeleteOp, DeleteResult, Event, EventKind, KeyValue, PutOp, PutResult, RangeOp, RangeResult};
 use super::ordered::Position;
@@ -23,7 +23,8 @@ use super::range::{self, Count};
 use super::record::{Draft, DraftPut};
 use super::recorder::{EventLimit, Recorder};
 use super::revision::Stamp;
-use super::store::{Error, Space, Store, WriteError};
+use super::space::Space;
+use super::store::Store;
 use super::view::View;
 
 /// Values that `ignore_value` copies are written to disk in steps of this size.
@@ -64,12 +65,15 @@ pub(crate) struct WriteTxn<'a> {
     is_response_unreadable: bool,
 }
 
+impl Store {
+    /// The one way to change the store; for the Applier alone.
+    pub(crate) fn write(&self) -> WriteTxn<'_> {
+        WriteTxn::new(self, self.lock_for_write(), self.event_limit())
+    }
+}
+
 impl<'a> WriteTxn<'a> {
-    pub(super) fn new(
-        store: &'a Store,
-        space: RwLockWriteGuard<'a, Space>,
-        limit: Option<&'a EventLimit>,
-    ) -> Self {
+    fn new(store: &'a Store, space: RwLockWriteGuard<'a, Space>, limit: Option<&'a EventLimit>) -> Self {
         WriteTxn {
             store,
             begin: space.revision,

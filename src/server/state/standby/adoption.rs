@@ -7,27 +7,15 @@
 //! The entry is refused unless the build is still the current one and its holders are a quorum of the current voters.
 //! Files that are adopted are therefore as durable as a log entry. Until then the old data stays, and can be promoted.
 
-use bytes::Bytes;
 use kvorum_core::reason::ReasonCode;
 use kvorum_core::types::{LogIndex, MemberId, Revision};
 use kvorum_proto::kvorumpb as pb;
-use serde::{Deserialize, Serialize};
 
-use super::steps::check_compacted;
-use super::{Import, Phase, Refusal, Request, Step, leases, switch};
-use crate::apply::{Command, State};
+use super::{leases, switch};
+use crate::import::{Adopted, Build, Import, Phase, Refusal};
 use crate::lease::LeaseTable;
-use crate::mvcc::{BlockList, Rebuilt};
-
-/// A build that may still be adopted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Build {
-    /// The log index of its Prepare.
-    pub id: u64,
-    /// The number of renewals.
-    pub beat: u64,
-    pub compacted: Revision,
-}
+use crate::mvcc::{BlockList, IMPORTED_REVISION_MAX, Rebuilt};
+use crate::replicated::State;
 
 impl Build {
     /// Returns whether most of the current voters have the files.
@@ -36,23 +24,6 @@ impl Build {
         let voters = || members.iter().filter(|member| !member.is_learner);
         voters().filter(|voter| has_files(voter.id)).count() > voters().count() / 2
     }
-}
-
-/// The build that a session's first records come from.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Adopted {
-    pub build: u64,
-    /// The log index of its Adopt.
-    pub index: u64,
-}
-
-/// Identifies the finished files of a build.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct BuildId {
-    #[prost(uint64, tag = "1")]
-    pub id: u64,
-    #[prost(bytes = "bytes", tag = "2")]
-    pub digest: Bytes,
 }
 
 impl Import {
@@ -87,15 +58,8 @@ pub(super) fn prepare(
     Ok(Import { build, ..import })
 }
 
-/// Returns the files without which a command cannot be applied now.
-pub(crate) fn needed_build(state: &State, command: &Command) -> Option<BuildId> {
-    let Command::Standby(step) = command.without_identity() else { return None };
-    let Step(Request::Adopt(adoption)) = &**step else { return None };
-    let build = check(state, &state.import()?, adoption).ok()?;
-    Some(BuildId { id: build.id, digest: adoption.digest.clone() })
-}
-
-fn check(state: &State, import: &Import, adoption: &pb::Adoption) -> Result<Build, Refusal> {
+/// Returns the build that an Adopt entry would install now.
+pub(crate) fn check(state: &State, import: &Import, adoption: &pb::Adoption) -> Result<Build, Refusal> {
     let build = import.require_build(adoption.request.unwrap_or_default().build)?;
     if adoption.digest.is_empty() {
         return Err(Refusal::invalid("the adoption has no digest".to_owned()));
@@ -143,4 +107,14 @@ pub(super) fn adopt(
         leases::attach_all_keys(state, index);
     }
     Ok(import)
+}
+
+pub(super) fn check_compacted(compact_revision: i64) -> Result<Revision, Refusal> {
+    match compact_revision {
+        -1 | 0 => Ok(Revision(-1)),
+        1..=IMPORTED_REVISION_MAX => Ok(Revision(compact_revision)),
+        _ => Err(Refusal::invalid(format!(
+            "compact_revision {compact_revision} is not between -1 and {IMPORTED_REVISION_MAX}"
+        ))),
+    }
 }

@@ -9,8 +9,7 @@ use prost::Message;
 use prost::encoding::decode_varint;
 
 use super::steps::stored_record;
-use super::upload::UPLOAD_BYTES_MAX;
-use super::{Build, Refusal};
+use crate::import::{Build, Refusal, UPLOAD_BYTES_MAX};
 use crate::mvcc::{BlockList, Store};
 
 const VARINT_BYTES_MAX: usize = 10;

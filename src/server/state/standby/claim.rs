@@ -4,25 +4,8 @@
 //! earlier one has at most one batch left, and `has_changed_hands` tells its successor to guard against that batch.
 
 use kvorum_proto::kvorumpb as pb;
-use serde::{Deserialize, Serialize};
 
-use super::{Refusal, Switch};
-
-/// See [`pb::ClaimStatus`].
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Claim {
-    follower: u64,
-    beat: u64,
-    time: i64,
-    pub(super) has_changed_hands: bool,
-}
-
-impl Claim {
-    pub(super) fn describe(self) -> pb::ClaimStatus {
-        let Claim { follower, beat, time, has_changed_hands } = self;
-        pb::ClaimStatus { follower, beat, time, has_changed_hands }
-    }
-}
+use crate::import::{Claim, Refusal, Switch};
 
 impl Switch {
     pub(super) fn claim(&mut self, pb::Claim { follower, beat, time }: pb::Claim) -> Result<(), Refusal> {

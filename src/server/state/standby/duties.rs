@@ -6,7 +6,7 @@ use kvorum_core::transfer::switch::first_return_record;
 use kvorum_core::types::Revision;
 use kvorum_proto::kvorumpb::switch_request::Action;
 
-use super::{Import, Mode, Phase};
+use crate::import::{Import, Mode, Phase};
 
 /// A source that stays behind a deferred compaction frees the history in steps of this many revisions.
 const COMPACTION_STEP: i64 = 10_000;

@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 use kvorum_core::types::{LeaseId, LogIndex};
 use kvorum_proto::kvorumpb as pb;
 
-use super::Refusal;
-use crate::apply::State;
+use crate::import::Refusal;
 use crate::lease::{LeaseTable, TTL_MAX};
 use crate::mvcc::LeaseChange;
+use crate::replicated::State;
 
 /// The TTL in seconds of a lease that is known only from its keys.
 pub(super) const DEFAULT_TTL: i64 = 60;

@@ -7,11 +7,12 @@ use bytes::Bytes;
 use kvorum_core::types::LogIndex;
 use kvorum_proto::kvorumpb as pb;
 
-use super::{Import, Phase, Refusal, SourceAuth, leases, switch};
-use crate::apply::State;
+use super::leases;
 use crate::auth::{AuthImage, AuthStore, ROOT};
+use crate::import::{Import, Mode, Phase, Refusal, SourceAuth};
 use crate::lease::TTL_MAX;
 use crate::mvcc::IMPORTED_REVISION_MAX;
+use crate::replicated::State;
 
 pub(super) fn promote(
     state: &State,
@@ -24,7 +25,7 @@ pub(super) fn promote(
         return Ok(import);
     }
     import.require_phase(Phase::Following)?;
-    switch::check_fence(&import, fence)?;
+    check_fence(&import, fence)?;
     check_revisions(&import, revision, bump_to)?;
     let missing_ttl = match request.missing_lease_ttl {
         0 => leases::DEFAULT_TTL,
@@ -43,6 +44,18 @@ pub(super) fn promote(
     let missing_leases = leases::set_ttls(state, index, &ttls, Some(missing_ttl));
     bump(state, bump_to);
     Ok(Import { phase: Phase::Promoted, missing_leases, upload: None, ..import })
+}
+
+/// Checks that a promotion belongs to the current attempt. Only an idle standby can be promoted without a fence.
+fn check_fence(import: &Import, fence: u64) -> Result<(), Refusal> {
+    let current = import.switch.as_ref().map_or(0, |switch| switch.fence);
+    match import.mode() {
+        Mode::Idle | Mode::Fencing | Mode::Switching if fence == current => Ok(()),
+        _ if fence != 0 => Err(Refusal::wrong_phase(format!("the attempt with fence {fence:x} was aborted"))),
+        mode => Err(Refusal::wrong_phase(format!(
+            "a promotion in mode {mode:?} must lock the source; add --fence"
+        ))),
+    }
 }
 
 pub(super) fn check_revisions(import: &Import, revision: i64, bump_to: i64) -> Result<(), Refusal> {

@@ -7,9 +7,9 @@
 use kvorum_core::transfer::switch::GUARDS_FEATURE_LEVEL;
 use kvorum_core::types::Revision;
 
-use super::{Import, Switch};
-use crate::apply::State;
+use crate::import::{Import, Switch};
 use crate::mvcc::{Error, Store};
+use crate::replicated::State;
 
 /// Returns the import's next state, or `None` if the compaction need not wait.
 pub(crate) fn defer_compaction(state: &State, revision: Revision) -> Result<Option<Import>, Error> {

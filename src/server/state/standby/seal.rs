@@ -4,39 +4,9 @@
 //! client certificates. A seal stands in for that protection. It applies only while auth is disabled.
 
 use kvorum_proto::kvorumpb::{self as pb, SealKind};
-use serde::{Deserialize, Serialize};
 
-use super::{Import, Mode, Phase, Refusal};
 use crate::auth::AuthStore;
-
-type KeyHash = [u8; 32];
-
-/// See [`SealKind`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Seal {
-    Key(KeyHash),
-    Certificate(KeyHash),
-    Waived,
-}
-
-impl Seal {
-    pub fn admits(self, key: Option<KeyHash>, has_certificate: bool) -> bool {
-        match self {
-            Seal::Key(expected) => key == Some(expected),
-            Seal::Certificate(expected) => has_certificate || key == Some(expected),
-            Seal::Waived => true,
-        }
-    }
-
-    pub fn kind(self) -> SealKind {
-        match self {
-            Seal::Key(_) => SealKind::Key,
-            Seal::Certificate(_) => SealKind::Certificate,
-            Seal::Waived => SealKind::Waived,
-        }
-    }
-}
+use crate::import::{Import, KeyHash, Mode, Phase, Refusal, Seal};
 
 pub(super) fn apply(import: Import, request: &pb::SealRequest) -> Result<Import, Refusal> {
     let key = || {

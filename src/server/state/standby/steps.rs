@@ -5,16 +5,17 @@ use kvorum_core::types::{LeaseId, LogIndex, Revision};
 use kvorum_proto::mvccpb::event::EventType;
 use kvorum_proto::{kvorumpb as pb, mvccpb};
 
-use super::upload::Upload;
-use super::{Import, Phase, Refusal, Request, adoption, feature_level, leases, promotion, seal, switch};
-use crate::apply::State;
+use super::adoption::{self, check_compacted};
+use super::{leases, promotion, seal, switch};
+use crate::import::{Import, Phase, Refusal, Request, Upload, feature_level};
 use crate::lease::LeaseTable;
-use crate::mvcc::{BlockList, Event, EventKind, IMPORTED_REVISION_MAX, KeyValue, Store, StoredRecord};
+use crate::mvcc::{BlockList, Event, EventKind, KeyValue, Store, StoredRecord};
+use crate::replicated::State;
 
 const SOURCE_BYTES_MAX: usize = 1024;
 
 /// Returns the import's next state, which the caller must publish, and the replayed events. `files` are those of
-/// [`adoption::needed_build`].
+/// `Applier::needed_build`.
 pub(crate) fn apply(
     state: &State,
     index: LogIndex,
@@ -78,16 +79,6 @@ fn begin(state: &State, index: LogIndex, request: pb::BeginRequest) -> Result<Im
     *state.leases_mut() = LeaseTable::default();
     state.store().begin_load(compacted);
     Ok(import)
-}
-
-pub(super) fn check_compacted(compact_revision: i64) -> Result<Revision, Refusal> {
-    match compact_revision {
-        -1 | 0 => Ok(Revision(-1)),
-        1..=IMPORTED_REVISION_MAX => Ok(Revision(compact_revision)),
-        _ => Err(Refusal::invalid(format!(
-            "compact_revision {compact_revision} is not between -1 and {IMPORTED_REVISION_MAX}"
-        ))),
-    }
 }
 
 fn load(store: &Store, import: Import, request: &pb::LoadRequest) -> Result<Import, Refusal> {

@@ -54,131 +54,20 @@
 //! Fencing, Switching and Holding block writes, so any member proposes Abort if one of them lasts too long. Safety
 //! does not depend on that clock. Only Failover and the emergency return can lose writes.
 
-use std::time::Duration;
-
 use kvorum_core::types::{LogIndex, Revision};
 use kvorum_proto::kvorumpb as pb;
 use kvorum_proto::kvorumpb::switch_request::Action;
-use serde::{Deserialize, Serialize};
 
-use super::claim::Claim;
-use super::{Import, Mode, Phase, Refusal, leases, promotion};
-use crate::apply::State;
-use crate::auth::AuthStore;
+use super::{leases, promotion};
+use crate::import::{Import, Mode, Phase, Refusal, Report, SourceAuth, Switch};
+use crate::replicated::State;
 
 /// An older fence that is still raised has to be disarmed by force.
 const RELEASED_MAX: usize = 64;
 const MESSAGE_BYTES_MAX: usize = 1024;
 const TIMEOUT_MILLIS_MAX: u64 = 600_000;
 
-/// Checkpoints spell the modes in lowercase.
-mod stored_mode {
-    use serde::{Deserialize, Deserializer, Serializer, de};
-
-    use super::Mode;
-
-    fn name(mode: Mode) -> String {
-        format!("{mode:?}").to_lowercase()
-    }
-
-    pub(super) fn serialize<S: Serializer>(mode: &Mode, to: S) -> Result<S::Ok, S::Error> {
-        to.serialize_str(&name(*mode))
-    }
-
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Mode, D::Error> {
-        let text = String::deserialize(from)?;
-        let mode = Mode::ALL.into_iter().find(|mode| name(*mode) == text);
-        mode.ok_or_else(|| de::Error::custom(format!("unknown mode {text:?}")))
-    }
-}
-
-/// The version of the source's users and roles that was imported.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SourceAuth {
-    pub enabled: bool,
-    pub revision: u64,
-    /// The revision of this cluster's auth store after the import.
-    pub(super) local_revision: u64,
-}
-
-impl SourceAuth {
-    /// Returns whether `store` has changed since the import.
-    pub fn is_changed(self, store: &AuthStore) -> bool {
-        (store.is_enabled(), store.revision()) != (self.enabled, self.local_revision)
-    }
-}
-
-/// See [`pb::Report`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Report {
-    time: i64,
-    source_revision: i64,
-    synced_at: i64,
-    seconds_without_direct_writes: Option<u64>,
-    last_direct_revision: i64,
-}
-
-/// The replicated state of a switch. [`pb::SwitchStatus`] describes most fields.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Switch {
-    #[serde(with = "stored_mode")]
-    pub mode: Mode,
-    pub epoch: u64,
-    /// Counts the steps that change who may write to the source: Promote, Failover, Mirror, StepBack and Abandon.
-    pub(super) handovers: u64,
-    pub(super) fence: u64,
-    pub released: Vec<u64>,
-    timeout_millis: u64,
-    pub(super) source_locked: bool,
-    pub(super) failed_over: bool,
-    pub message: String,
-    pub source_auth: Option<SourceAuth>,
-    report: Option<Report>,
-    // The remaining fields are set only from feature level 3 on.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) claim: Option<Claim>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) deferred_compaction: Option<Revision>,
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(super) abandoned: bool,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) overruled_record: Option<u64>,
-}
-
 impl Switch {
-    /// Returns how long a mode that blocks writes may last.
-    pub fn timeout(&self) -> Duration {
-        Duration::from_millis(self.timeout_millis)
-    }
-
-    pub fn describe(&self, auth: &AuthStore) -> pb::SwitchStatus {
-        pb::SwitchStatus {
-            mode: self.mode as i32,
-            epoch: self.epoch,
-            fence: self.fence,
-            released: self.released.clone(),
-            source_locked: self.source_locked,
-            failed_over: self.failed_over,
-            message: self.message.clone(),
-            source_auth: self
-                .source_auth
-                .map(|source| pb::AuthVersion { enabled: source.enabled, revision: source.revision }),
-            auth_changed: self.source_auth.is_some_and(|source| source.is_changed(auth)),
-            report: self.report.map(|report| pb::Report {
-                time: report.time,
-                source_revision: report.source_revision,
-                synced_at: report.synced_at,
-                seconds_without_direct_writes: report.seconds_without_direct_writes,
-                last_direct_revision: report.last_direct_revision,
-            }),
-            claim: self.claim.map(Claim::describe),
-            deferred_compaction: self.deferred_compaction.map_or(0, |revision| revision.0),
-            abandoned: self.abandoned,
-            returned: self.handovers > 0 && matches!(self.mode, Mode::Idle | Mode::Forwarding),
-            overruled_record: self.overruled_record.unwrap_or(0),
-        }
-    }
-
     fn enter(&mut self, mode: Mode) {
         (self.mode, self.epoch) = (mode, self.epoch + 1);
         self.message.clear();
@@ -227,23 +116,11 @@ impl Switch {
         self.explain(cause);
     }
 
-    /// Records a promotion that has passed [`check_fence`].
+    /// Records a promotion that has passed `promotion::check_fence`.
     pub(super) fn promote(&mut self, auth: Option<SourceAuth>) {
         self.source_auth = auth.or(self.source_auth);
         self.source_locked = self.fence != 0;
         self.hand_over(if self.mode == Mode::Switching { Mode::Locked } else { Mode::Finished });
-    }
-}
-
-/// Checks that a promotion belongs to the current attempt. Only an idle standby can be promoted without a fence.
-pub(super) fn check_fence(import: &Import, fence: u64) -> Result<(), Refusal> {
-    let current = import.switch.as_ref().map_or(0, |switch| switch.fence);
-    match import.mode() {
-        Mode::Idle | Mode::Fencing | Mode::Switching if fence == current => Ok(()),
-        _ if fence != 0 => Err(Refusal::wrong_phase(format!("the attempt with fence {fence:x} was aborted"))),
-        mode => Err(Refusal::wrong_phase(format!(
-            "a promotion in mode {mode:?} must lock the source; add --fence"
-        ))),
     }
 }
 

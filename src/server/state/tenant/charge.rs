@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use kvorum_core::space::price::Charge;
 
-use super::{Tenant, Tenants};
+use super::table::{Tenant, Tenants};
 use crate::mvcc::{Op, PutOp, Store, TxnOp};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,10 +3,11 @@
 use std::fmt;
 
 use kvorum_core::space::allowance::{self, Allowance, Free, Limit, Usage};
+use kvorum_core::space::price::Charge;
 use kvorum_core::space::scale;
 use kvorum_core::tenant::format_size;
 
-use super::{Charge, Tenant};
+use super::table::Tenant;
 
 /// A limit that a write does not fit.
 #[derive(Clone, Debug, PartialEq, Eq)]

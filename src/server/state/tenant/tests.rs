@@ -1,10 +1,12 @@
 //! The table and the decisions. `engine::tests::tenants` has the counters.
 
+use std::sync::Arc;
+
 use kvorum_core::tenant::TENANTS_MAX;
 use kvorum_core::types::{LeaseId, LogIndex, Term};
 
 use super::*;
-use crate::apply::{Applier, Command, Envelope};
+use crate::apply::{Applier, Command, Envelope, State};
 use crate::mvcc::{Op, PutOp, TxnOp};
 
 pub(crate) fn settings(name: &str, prefix: &str, quota_bytes: Option<u64>) -> Settings {

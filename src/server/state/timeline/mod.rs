@@ -44,7 +44,7 @@ pub struct Timeline {
 impl Timeline {
     pub const FEATURE_LEVEL: FeatureLevel = FeatureLevel(4);
     /// A write needs a new stamp if the last one is this old.
-    pub const STAMP_INTERVAL: Duration = Duration::from_secs(1);
+    pub const STAMP_INTERVAL: Duration = times::STAMP_INTERVAL;
 
     /// `revision` is the store's revision before the entry at `index`, here and below.
     pub(crate) fn begin_term(&mut self, index: LogIndex, term: Term, revision: Revision) {

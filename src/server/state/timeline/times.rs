@@ -1,11 +1,14 @@
 //! The table of times. Each span has the revisions up to the next one. A full table merges two spans, which widens
 //! their bounds but keeps them true.
 
+use std::time::Duration;
+
 use kvorum_core::types::Revision;
 use kvorum_proto::kvorumpb::{RevisionRange, RevisionTimes};
 
 pub(super) const SPANS_MAX: usize = 2048;
-const STAMP_MILLIS: u64 = super::Timeline::STAMP_INTERVAL.as_millis() as u64;
+pub(super) const STAMP_INTERVAL: Duration = Duration::from_secs(1);
+const STAMP_MILLIS: u64 = STAMP_INTERVAL.as_millis() as u64;
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Table {

@@ -5,9 +5,8 @@ use std::sync::Arc;
 use kvorum_core::types::Revision;
 
 use super::batch::Batch;
-use super::groups::Token;
 use super::scans::Scans;
-use super::watcher::{Filters, Message, Told, WatchId, wants};
+use super::watcher::{Filters, Message, Token, Told, WatchId, wants};
 use crate::mvcc::{Entry, Error, Event, EventKind, KeyRange, KeyValue, SOON_DONE_KEYS, Store};
 
 /// Distinct revisions in one message of a watcher that catches up, as in etcd.

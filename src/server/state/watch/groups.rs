@@ -7,14 +7,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kvorum_core::types::Revision;
 
+use super::queue::Shared;
 use super::ranges::Ranges;
-use super::stream::Shared;
-use super::watcher::{Filters, WatchId};
+use super::watcher::{Filters, Token, WatchId};
 use crate::mvcc::{Event, EventKind, KeyRange};
-
-/// Identity of a watcher within the hub; never used again, unlike a [`WatchId`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub(super) struct Token(pub(super) u64);
 
 /// Fibonacci hashing. Tokens come from a counter, so they do not need SipHash.
 #[derive(Default)]

@@ -10,14 +10,11 @@ use kvorum_core::types::Revision;
 use parking_lot::Mutex;
 
 use super::batch::Batch;
-use super::groups::{Groups, Synced, Token};
+use super::groups::{Groups, Synced};
+use super::queue::{ITEM_BYTES, Offer, Shared};
 use super::scans::Scans;
-use super::stream::{ITEM_BYTES, Offer, Shared, Stream};
-use super::watcher::CloseReason;
+use super::watcher::{CloseReason, Token};
 use crate::mvcc::{Entry, Event, Store};
-
-/// A catch-up comes in messages of about this part of the queue limit, so that they fit the gateway's budget.
-const CATCH_UP_DIVISOR: usize = 32;
 
 /// Cheap to clone; one per server.
 #[derive(Clone)]
@@ -43,13 +40,13 @@ pub(super) struct State {
     import_session: u64,
     next_token: u64,
     /// Every open stream, by a number of its own.
-    streams: HashMap<u64, Arc<Shared>>,
-    next_stream: u64,
+    pub(super) streams: HashMap<u64, Arc<Shared>>,
+    pub(super) next_stream: u64,
     watchers: usize,
-    is_closed: bool,
+    pub(super) is_closed: bool,
     /// The memory of all batches and their queue items.
     queued_bytes: Arc<AtomicUsize>,
-    queued_bytes_max: usize,
+    pub(super) queued_bytes_max: usize,
     wake: Box<dyn Fn(Vec<Waker>) + Send>,
 }
 
@@ -117,19 +114,6 @@ impl Hub {
         }
         state.delivered = revision;
         state.answer_progress();
-    }
-
-    /// A new stream without watchers.
-    pub fn stream(&self) -> Stream {
-        let mut state = self.inner.state.lock();
-        let number = state.next_stream;
-        state.next_stream += 1;
-        let shared = Arc::new(Shared::default());
-        if state.is_closed {
-            shared.close(CloseReason::Stopped);
-        }
-        state.streams.insert(number, shared.clone());
-        Stream::new(self.clone(), number, shared, state.queued_bytes_max / CATCH_UP_DIVISOR)
     }
 
     /// The server stops: ends every stream, and those to come.

@@ -9,7 +9,7 @@ use std::hash::{BuildHasher, RandomState};
 
 use bytes::Bytes;
 
-use super::groups::Token;
+use super::watcher::Token;
 
 #[derive(Default)]
 pub(super) struct Ranges {

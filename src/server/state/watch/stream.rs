@@ -2,294 +2,26 @@
 //!
 //! What always holds: the queue is in the order in which the client must be told, and a watcher is either
 //! synced (the hub puts its batches into the queue) or behind (this stream reads its history), never both.
-//! The queue is limited in batches and in bytes. A watcher whose batch does not fit falls behind.
 
-use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll};
 
-use futures::task::AtomicWaker;
 use kvorum_core::types::Revision;
-use parking_lot::Mutex;
 
-use super::batch::Batch;
 use super::catch_up::{CatchUp, CaughtUp, PlannedEvents, Resume, Source};
-use super::groups::{Synced, Token};
+use super::groups::Synced;
 use super::hub::Hub;
-use super::scans::Scans;
-use super::watcher::{
-    CloseReason, Create, Filters, Message, Refused, Told, WatchId, is_empty, memory_bytes, wants,
-};
+use super::queue::{Item, Next, Position, Shared, State, Watcher};
+use super::watcher::{CloseReason, Create, Message, Refused, WatchId, is_empty, memory_bytes};
 use crate::mvcc::{self, KeyRange};
 
-/// Batches that wait for a slow client before its watchers fall back on history.
-const BATCHES_MAX: usize = 1024;
-/// The same limit in bytes.
-const QUEUE_BYTES_MAX: usize = 16 << 20;
-/// A stream may queue this much even if stalled streams have used up the hub's limit.
-const QUEUE_BYTES_MIN: usize = 32 << 10;
-/// A larger batch is planned, so that it can be sent piece by piece.
-const DIRECT_BYTES_MAX: usize = 32 << 10;
-pub(super) const ITEM_BYTES: usize = size_of::<Item>();
 /// Unsent messages at which no further request is taken from the client.
 const UNSENT_MAX: usize = 16 * 1024;
 /// Messages after which a watcher that is behind has its turn.
 const TOLD_BEFORE_CATCH_UP: usize = 64;
 
-/// What both halves of a stream and the hub share.
-#[derive(Default)]
-pub(super) struct Shared {
-    state: Mutex<State>,
-    /// Wakes who waits for messages.
-    output: AtomicWaker,
-    /// Wakes who waits until requests may be taken again.
-    input: AtomicWaker,
-}
-
-#[derive(Default)]
-struct State {
-    queue: VecDeque<Item>,
-    backlog: Backlog,
-    watchers: BTreeMap<WatchId, Watcher>,
-    next_id: i64,
-    /// Watchers that are behind, next to be served first.
-    behind: VecDeque<(WatchId, Token)>,
-    /// Messages since the last catch-up.
-    told: usize,
-    ended: bool,
-}
-
-/// The batches in a queue. A batch counts once, however many of the stream's watchers receive it.
-#[derive(Default)]
-struct Backlog {
-    batches: usize,
-    items: usize,
-    bytes: usize,
-    last_pushed: Revision,
-    last_popped: Revision,
-}
-
-/// A batch that the hub builds only if a stream accepts it.
-pub(super) struct Offer<'a> {
-    pub(super) revision: Revision,
-    pub(super) bytes: usize,
-    pub(super) is_over_limit: bool,
-    pub(super) batch: &'a dyn Fn() -> Arc<Batch>,
-}
-
-impl Backlog {
-    fn try_push(&mut self, offer: &Offer<'_>) -> bool {
-        if offer.revision != self.last_pushed {
-            let queued = self.bytes + self.items * ITEM_BYTES;
-            let fits = if offer.is_over_limit {
-                queued + offer.bytes <= QUEUE_BYTES_MIN
-            } else {
-                queued < QUEUE_BYTES_MAX
-            };
-            if !fits || self.batches == BATCHES_MAX {
-                return false;
-            }
-            self.last_pushed = offer.revision;
-            self.batches += 1;
-            self.bytes += offer.bytes;
-        }
-        self.items += 1;
-        true
-    }
-
-    fn pop(&mut self, batch: &Batch) {
-        self.items -= 1;
-        if batch.revision != self.last_popped {
-            self.last_popped = batch.revision;
-            self.batches -= 1;
-            self.bytes -= batch.bytes;
-        }
-    }
-}
-
-enum Item {
-    /// Passed on as it is.
-    Message(Message),
-    Batch {
-        id: WatchId,
-        token: Token,
-        batch: Arc<Batch>,
-    },
-    /// The watcher's batches before this place in the queue were the last that the hub gave.
-    Fell {
-        id: WatchId,
-        token: Token,
-        next: Revision,
-    },
-    /// The watcher ends here. Its batches before this place were written while its user could read them.
-    Revoked {
-        id: WatchId,
-        token: Token,
-        revision: Revision,
-    },
-}
-
-struct Watcher {
-    token: Token,
-    range: KeyRange,
-    start: Revision,
-    filters: Filters,
-    prev_kv: bool,
-    fragment: bool,
-    position: Position,
-    /// None: the client does not want ticks. Some(true): nothing was told since the last tick.
-    quiet: Option<bool>,
-    _memory: Box<dyn Send>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Position {
-    Synced,
-    /// Out of the hub; batches that it gave before are still in the queue.
-    Falling,
-    /// All revisions below this one are told.
-    Behind(Revision),
-    /// Told so; counts as not synced until the client cancels it, as in etcd.
-    Compacted,
-    /// Out of the hub for good, with an [`Item::Revoked`] in the queue.
-    Revoked,
-}
-
-/// What is to be done next for a stream.
-#[derive(Debug)]
-pub enum Next {
-    Message(Message),
-    /// Run it, wherever, and give the result to [`Stream::caught_up`].
-    CatchUp(CatchUp),
-    Nothing,
-}
-
-impl Shared {
-    /// Queues a batch and adds the stream's waker to `wakers`. Returns false if the watcher has fallen behind.
-    pub(super) fn push_batch(
-        &self,
-        id: WatchId,
-        token: Token,
-        offer: &Offer<'_>,
-        wakers: &mut Vec<Waker>,
-    ) -> bool {
-        let mut state = self.state.lock();
-        let fits = state.backlog.try_push(offer);
-        if fits {
-            state.queue.push_back(Item::Batch { id, token, batch: (offer.batch)() });
-        } else {
-            state.fall(id, token, offer.revision);
-        }
-        drop(state);
-        wakers.extend(self.output.take());
-        fits
-    }
-
-    /// Called by the hub when it has not the events from `next` on.
-    pub(super) fn fall_behind(&self, id: WatchId, token: Token, next: Revision) {
-        self.state.lock().fall(id, token, next);
-        self.output.wake();
-    }
-
-    /// Called by the hub, in order with the batches.
-    pub(super) fn push_progress_of_all(&self, revision: Revision) {
-        let mut state = self.state.lock();
-        if state.all_are_synced_at(revision) {
-            state.queue.push_back(Item::Message(Message::Progress { id: WatchId::NONE, revision }));
-            drop(state);
-            self.output.wake();
-        }
-    }
-
-    pub(super) fn close(&self, reason: CloseReason) {
-        self.push(Message::Closed(reason));
-    }
-
-    fn push(&self, message: Message) {
-        self.state.lock().queue.push_back(Item::Message(message));
-        self.output.wake();
-    }
-}
-
-impl State {
-    fn watcher(&mut self, id: WatchId, token: Token) -> Option<&mut Watcher> {
-        self.watchers.get_mut(&id).filter(|w| w.token == token)
-    }
-
-    /// Returns the watcher if it may get more events than those in the queue.
-    fn live_watcher(&mut self, id: WatchId, token: Token) -> Option<&mut Watcher> {
-        self.watcher(id, token).filter(|watcher| watcher.position != Position::Revoked)
-    }
-
-    /// Returns the number of queued items other than batches, which have their own limit.
-    fn unsent(&self) -> usize {
-        self.queue.len() - self.backlog.items
-    }
-
-    fn fall(&mut self, id: WatchId, token: Token, next: Revision) {
-        if let Some(watcher) = self.live_watcher(id, token) {
-            watcher.position = Position::Falling;
-            self.queue.push_back(Item::Fell { id, token, next });
-        }
-    }
-
-    /// etcd's condition for telling progress; without watchers there is nobody to tell.
-    fn all_are_synced_at(&self, revision: Revision) -> bool {
-        !self.watchers.is_empty() && self.watchers.values().all(|w| w.is_synced_at(revision))
-    }
-
-    fn pick_id(&mut self, wanted: WatchId) -> Result<WatchId, Refused> {
-        if wanted != WatchId::AUTO {
-            let taken = self.watchers.contains_key(&wanted);
-            return if taken { Err(Refused::DuplicateId) } else { Ok(wanted) };
-        }
-        while self.watchers.contains_key(&WatchId(self.next_id)) {
-            self.next_id += 1;
-        }
-        self.next_id += 1;
-        Ok(WatchId(self.next_id - 1))
-    }
-}
-
-impl Watcher {
-    fn new(token: Token, create: &Create, memory: Box<dyn Send>) -> Self {
-        Watcher {
-            token,
-            range: create.range.clone(),
-            start: create.start,
-            filters: create.filters,
-            prev_kv: create.prev_kv,
-            fragment: create.fragment,
-            position: Position::Synced,
-            quiet: create.progress_notify.then_some(true),
-            _memory: memory,
-        }
-    }
-
-    fn search(&self, id: WatchId, source: Source) -> CatchUp {
-        let Watcher { token, filters, prev_kv, fragment, .. } = *self;
-        CatchUp { id, token, range: self.range.clone(), filters, prev_kv, fragment, source }
-    }
-
-    fn deliver(&mut self, id: WatchId, batch: Arc<Batch>) -> Next {
-        self.mark_told();
-        if self.prev_kv || batch.bytes > DIRECT_BYTES_MAX || !batch.entries.is_empty() {
-            return Next::CatchUp(self.search(id, Source::Queue(batch)));
-        }
-        let wanted = batch.events.iter().filter(|event| wants(&self.range, self.filters, event));
-        let events = wanted.map(|event| Told { event: event.clone(), prev_kv: None }).collect();
-        Next::Message(Message::Events { id, revision: batch.revision, events, fragment: self.fragment })
-    }
-
-    /// The next progress tick leaves it out.
-    fn mark_told(&mut self) {
-        self.quiet = self.quiet.map(|_| false);
-    }
-
-    fn is_synced_at(&self, revision: Revision) -> bool {
-        self.position == Position::Synced && self.start <= revision
-    }
-}
+/// A catch-up comes in messages of about this part of the queue limit, so that they fit the gateway's budget.
+const CATCH_UP_DIVISOR: usize = 32;
 
 /// Takes what a client asks of its stream. Cheap to clone; never blocks.
 #[derive(Clone)]
@@ -439,8 +171,23 @@ pub struct Stream {
     unread: Option<PlannedEvents>,
 }
 
+impl Hub {
+    /// A new stream without watchers.
+    pub fn stream(&self) -> Stream {
+        let mut state = self.inner.state.lock();
+        let number = state.next_stream;
+        state.next_stream += 1;
+        let shared = Arc::new(Shared::default());
+        if state.is_closed {
+            shared.close(CloseReason::Stopped);
+        }
+        state.streams.insert(number, shared.clone());
+        Stream::new(self.clone(), number, shared, state.queued_bytes_max / CATCH_UP_DIVISOR)
+    }
+}
+
 impl Stream {
-    pub(super) fn new(hub: Hub, number: u64, shared: Arc<Shared>, catch_up_bytes_max: usize) -> Self {
+    fn new(hub: Hub, number: u64, shared: Arc<Shared>, catch_up_bytes_max: usize) -> Self {
         Stream { hub, number, catch_up_bytes_max, shared, unread: None }
     }
 
@@ -579,21 +326,6 @@ impl Stream {
         } else {
             watcher.position = Position::Behind(next);
             state.behind.push_back((id, token));
-        }
-        None
-    }
-}
-
-impl State {
-    fn next_catch_up(&mut self, bytes_max: usize, scans: &Arc<Scans>) -> Option<CatchUp> {
-        while let Some((id, token)) = self.behind.pop_front() {
-            if let Some(watcher) = self.watcher(id, token)
-                && let Position::Behind(from) = watcher.position
-            {
-                return Some(
-                    watcher.search(id, Source::History { from, bytes_max, scans: Arc::clone(scans) }),
-                );
-            }
         }
         None
     }

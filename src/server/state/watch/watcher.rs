@@ -24,6 +24,10 @@ impl fmt::Display for WatchId {
     }
 }
 
+/// Identity of a watcher within the hub; never used again, unlike a [`WatchId`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub(super) struct Token(pub(super) u64);
+
 /// Kinds of events that a watcher does not want.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Filters {

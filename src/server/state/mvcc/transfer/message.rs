@@ -6,7 +6,6 @@ use bytes::Bytes;
 use kvorum_core::types::Revision;
 use prost::{Message, Oneof};
 
-use super::invalid;
 use crate::mvcc::block_list::Span;
 use crate::mvcc::revision::Stamp;
 
@@ -187,4 +186,8 @@ pub struct Done {
     pub error: String,
     #[prost(bool, tag = "3")]
     pub is_disk_full: bool,
+}
+
+pub(super) fn invalid(problem: &str) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, format!("transfer: {problem}"))
 }

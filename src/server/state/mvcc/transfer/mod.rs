@@ -25,7 +25,3 @@ mod send;
 pub use message::{Done, Offer, Origin, Part};
 pub(crate) use receive::{Candidates, Inbox};
 pub use send::Sender;
-
-fn invalid(problem: &str) -> std::io::Error {
-    std::io::Error::new(std::io::ErrorKind::InvalidData, format!("transfer: {problem}"))
-}

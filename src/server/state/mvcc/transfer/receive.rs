@@ -7,14 +7,12 @@ use std::sync::Arc;
 use kvorum_storage::compression::decompress;
 use kvorum_storage::segments::{SegmentCopy, Segments};
 
-use super::invalid;
-use super::message::{Blocks, Excerpt, Offer, Part, Proof, Stamps, Want};
+use super::message::{Blocks, Excerpt, Offer, Part, Proof, Stamps, Want, invalid};
 use super::send::Sender;
 use crate::mvcc::block::{Block, BlockBuilder, ValueRef};
 use crate::mvcc::block_list::{BlockList, Listed, digest};
-use crate::mvcc::list_values;
-use crate::mvcc::log::records;
-use crate::mvcc::rebuilt::parse_all;
+use crate::mvcc::record::{parse_all, records};
+use crate::mvcc::repair::list_values;
 use crate::mvcc::revision::Stamp;
 
 /// The blocks that the receiver could reuse, in order of preference.

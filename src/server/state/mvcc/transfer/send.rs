@@ -8,12 +8,13 @@ use kvorum_storage::compression::compress;
 use kvorum_storage::segments::Extent;
 use prost::Message;
 
-use super::invalid;
-use super::message::{Blocks, Excerpt, Offer, Part, Proof, Proofs, Records, Stamps, Want, WantedBlock};
+use super::message::{
+    Blocks, Excerpt, Offer, Part, Proof, Proofs, Records, Stamps, Want, WantedBlock, invalid,
+};
 use crate::mvcc::block::{COMPRESSED_BYTES_MIN, ValueRef};
 use crate::mvcc::block_list::{BlockList, Listed, Span, digest};
-use crate::mvcc::list_values;
-use crate::mvcc::log::fields;
+use crate::mvcc::record::fields;
+use crate::mvcc::repair::list_values;
 
 /// A message has the records of at most this many blocks, however well they compress.
 const EXCERPTS_MAX: usize = 32;

@@ -3,8 +3,9 @@
 use bytes::Bytes;
 use kvorum_core::types::LeaseId;
 use kvorum_proto::{etcdserverpb as pb, health, kvorumpb, v3electionpb as election, v3lockpb as lock};
+use kvorum_state::apply::Policy;
+use kvorum_state::auth::AuthError;
 use kvorum_state::auth::Mode::{Read, Write};
-use kvorum_state::auth::{AuthError, Policy};
 use kvorum_state::mvcc::KeyRange;
 
 /// How recent the auth state must be to authorize a request.

@@ -4,12 +4,13 @@ use std::fmt;
 
 use bytes::Bytes;
 use kvorum_proto::kvorumpb as pb;
+use kvorum_proto::kvorumpb::step::Request;
 use serde::{Deserialize, Serialize};
 
-use super::{Refusal, Request};
-use crate::apply::codec::decode_strictly;
+use super::refusal::Refusal;
+use crate::decode::decode_strictly;
 
-pub(super) const UPLOAD_BYTES_MAX: u64 = 256 << 20;
+pub(crate) const UPLOAD_BYTES_MAX: u64 = 256 << 20;
 
 /// The first bytes of an encoded step.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,7 +35,7 @@ impl Upload {
     }
 
     /// Adds a part to the current upload, or starts another. Bytes that were already received are skipped.
-    pub(super) fn extend(current: Option<Upload>, part: &pb::StageRequest) -> Result<Upload, Refusal> {
+    pub(crate) fn extend(current: Option<Upload>, part: &pb::StageRequest) -> Result<Upload, Refusal> {
         let pb::StageRequest { id, size, offset, .. } = *part;
         if id == 0 {
             return Err(Refusal::invalid("id must not be 0".to_owned()));
@@ -58,7 +59,7 @@ impl Upload {
         Ok(upload)
     }
 
-    pub(super) fn decode_if_complete(&self) -> Result<Option<Request>, Refusal> {
+    pub(crate) fn decode_if_complete(&self) -> Result<Option<Request>, Refusal> {
         if self.received() < self.size {
             return Ok(None);
         }

@@ -10,12 +10,10 @@ use std::collections::BTreeMap;
 
 use kvorum_core::types::MemberId;
 
-use super::command::ProposalId;
-
 /// Numbers of a run that are remembered one by one, and so the most proposals that an origin may have on their way.
 pub const WINDOW: u64 = 16_384;
 
-pub(super) const WORDS: usize = (WINDOW / 64) as usize;
+pub(crate) const WORDS: usize = (WINDOW / 64) as usize;
 
 /// Two numbers further apart than this are of different starts of their origin.
 const RUN_SPAN: u64 = 1 << 32;
@@ -23,12 +21,22 @@ const RUN_SPAN: u64 = 1 << 32;
 /// Starts of one origin whose proposals may still be on their way at once.
 const RUNS_MAX: usize = 4;
 
+/// Identity of a proposal: who proposed it, and that member's own counter.
+/// It lets the origin recognise the answer, and keeps a proposal from being applied twice: each start of a member
+/// counts upwards from a number drawn at random, so that two starts do not meet (see `replicated::proposals`).
+/// Origin 0: nobody's, may be applied any number of times.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct ProposalId {
+    pub origin: MemberId,
+    pub sequence: u64,
+}
+
 /// The last numbers of one start of an origin.
 #[derive(Clone, PartialEq, Eq)]
-pub(super) struct Run {
-    pub(super) highest: u64,
+pub(crate) struct Run {
+    pub(crate) highest: u64,
     /// A bit for each of the last `WINDOW` numbers, at its remainder by `WINDOW`.
-    pub(super) applied: Box<[u64; WORDS]>,
+    pub(crate) applied: Box<[u64; WORDS]>,
 }
 
 impl Run {
@@ -81,13 +89,13 @@ impl Run {
 
 /// The runs of every origin, the one that was used last at the end.
 #[derive(Clone, Default, PartialEq, Eq)]
-pub(super) struct Proposals {
-    pub(super) runs: BTreeMap<MemberId, Vec<Run>>,
+pub(crate) struct Proposals {
+    pub(crate) runs: BTreeMap<MemberId, Vec<Run>>,
 }
 
 impl Proposals {
     /// Notes a proposal. False: it was applied before.
-    pub(super) fn admit(&mut self, id: ProposalId) -> bool {
+    pub(crate) fn admit(&mut self, id: ProposalId) -> bool {
         if id.origin == MemberId(0) {
             return true;
         }

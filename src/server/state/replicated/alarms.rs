@@ -5,47 +5,20 @@
 //! An alarm with any other cause ends when the shortage does, or when its member is removed.
 //! It never replaces a lasting alarm.
 
-use kvorum_core::feature::FeatureLevel;
 use kvorum_core::membership::{Alarm, AlarmKind};
 use kvorum_core::types::MemberId;
-use serde::{Deserialize, Serialize};
 
-use super::state::Cluster;
-
-/// The resource that a member lacks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum AlarmCause {
-    /// The member's own data has filled its volume.
-    Disk = 1,
-    Memory = 2,
-    /// Another program has filled the member's volume, and too few other voters have space.
-    FilledVolumes = 3,
-    Quota = 4,
-}
-
-impl AlarmCause {
-    /// The level from which alarms have causes.
-    pub const FEATURE_LEVEL: FeatureLevel = FeatureLevel(3);
-
-    /// The level from which the quota is recorded as a cause.
-    pub(super) const QUOTA_LEVEL: FeatureLevel = FeatureLevel(4);
-
-    pub(super) fn from_number(number: u32) -> Option<Self> {
-        [Self::Disk, Self::Memory, Self::FilledVolumes, Self::Quota]
-            .into_iter()
-            .find(|cause| *cause as u32 == number)
-    }
-}
+use super::cluster::{AlarmCause, Cluster};
 
 impl Cluster {
-    pub(super) fn raise_alarm(&mut self, alarm: Alarm) -> Vec<Alarm> {
+    pub(crate) fn raise_alarm(&mut self, alarm: Alarm) -> Vec<Alarm> {
         if alarm.kind == AlarmKind::NoSpace {
             self.take_cause(alarm.member);
         }
         self.alarms.raise(alarm)
     }
 
-    pub(super) fn clear_alarm(&mut self, member: MemberId, kind: Option<AlarmKind>) -> Vec<Alarm> {
+    pub(crate) fn clear_alarm(&mut self, member: MemberId, kind: Option<AlarmKind>) -> Vec<Alarm> {
         if kind == Some(AlarmKind::NoSpace) {
             self.take_cause(member);
         }
@@ -53,7 +26,7 @@ impl Cluster {
     }
 
     /// Raises the member's alarm with a cause, or clears it if `cause` is `None`.
-    pub(super) fn set_shortage(&mut self, member: MemberId, cause: Option<AlarmCause>) {
+    pub(crate) fn set_shortage(&mut self, member: MemberId, cause: Option<AlarmCause>) {
         let alarm = Alarm { member, kind: AlarmKind::NoSpace };
         if !self.alarm_causes.contains(&(member, AlarmCause::Quota)) && self.take_cause(member) {
             self.alarms.clear(member, Some(alarm.kind));
@@ -68,7 +41,7 @@ impl Cluster {
     }
 
     /// Ends the shortages of former members.
-    pub(super) fn end_shortages_of_removed(&mut self) {
+    pub(crate) fn end_shortages_of_removed(&mut self) {
         for (member, _) in self.alarm_causes.clone() {
             if self.members.get(member).is_none() {
                 self.set_shortage(member, None);
@@ -77,7 +50,7 @@ impl Cluster {
     }
 
     /// Returns the alarms that only a client can disarm.
-    pub(super) fn lasting_alarms(&self) -> Vec<Alarm> {
+    pub(crate) fn lasting_alarms(&self) -> Vec<Alarm> {
         let ends_by_itself = |alarm: &Alarm| {
             alarm.kind == AlarmKind::NoSpace
                 && self

@@ -2,18 +2,17 @@
 
 use kvorum_core::feature::FeatureLevel;
 use kvorum_core::types::MemberId;
-pub use kvorum_proto::command::Incarnation;
 
-use super::state::{Cluster, State};
+use super::cluster::Cluster;
+use super::state::State;
+
+pub use kvorum_proto::command::Incarnation;
 
 pub const INCARNATION_FEATURE_LEVEL: FeatureLevel = FeatureLevel(4);
 
-/// The fields of an [`Incarnation`] after its member.
-pub(super) type Record = [u64; 5];
-
 impl Cluster {
     /// Of two requests for one number, the first takes effect.
-    pub(super) fn incarnate(&mut self, incarnation: Incarnation) {
+    pub(crate) fn incarnate(&mut self, incarnation: Incarnation) {
         let Incarnation { member, number, id, process, address_high, address_low } = incarnation;
         let is_newer = self.incarnations.get(&member).is_none_or(|[current, ..]| *current < number);
         if is_newer && self.feature_level >= INCARNATION_FEATURE_LEVEL {

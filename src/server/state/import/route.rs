@@ -1,6 +1,9 @@
-//! Where a member runs a client's request during a switch. `switch` explains why this is safe.
+//! Where a member runs a client's request during a switch. `standby::switch` explains why this is safe.
 
-use super::{Import, Mode, SourceAuth, Switch};
+use kvorum_core::transfer::switch::SwitchMode as Mode;
+
+use super::record::Import;
+use super::switch::{SourceAuth, Switch};
 
 /// What a member needs to route a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

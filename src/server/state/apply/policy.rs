@@ -5,18 +5,11 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use kvorum_core::types::LeaseId;
 
-use super::key_set::KeySet;
-use super::store::User;
-use super::{AuthCommand, AuthError, AuthStore, ROOT, ensure};
-use crate::apply::{Command, State};
+use super::command::Command;
+use crate::auth::{AuthCommand, AuthError, AuthStore, KeySet, Mode, ROOT, User, ensure};
 use crate::lease::LeaseCommand;
 use crate::mvcc::{KeyRange, Op, TxnOp};
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mode {
-    Read,
-    Write,
-}
+use crate::replicated::State;
 
 /// The permissions of one caller in one version of the auth store.
 pub struct Policy<'a> {

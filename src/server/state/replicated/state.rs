@@ -1,79 +1,25 @@
 //! What readers see of the replicated state.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use arc_swap::ArcSwap;
 use kvorum_core::feature::FeatureLevel;
-use kvorum_core::membership::{Alarm, Alarms, Members};
+use kvorum_core::membership::{Alarm, Members};
 use kvorum_core::types::{LeaseId, LogIndex, MemberId, Term};
 use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use prost::Message;
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::alarms::AlarmCause;
-use super::checkpoint::Checkpoint;
+use super::cluster::{AlarmCause, Cluster};
 use super::history::History;
 use super::proposals::Proposals;
 use crate::auth::{AuthStore, Enforcement, Sessions};
+use crate::import::{ClientAccess, Import, Mode, Phase, Route, Seal};
 use crate::lease::LeaseTable;
-use crate::mvcc::transfer::Origin;
+use crate::levels::COMPRESSION_FEATURE_LEVEL;
 use crate::mvcc::{Leases, Store};
-use crate::standby::{ClientAccess, Import, Mode, Phase, Route, Seal};
 use crate::tenant::Tenants;
 use crate::timeline::Timeline;
-
-/// The level from which the WAL, the segments and snapshots may hold compressed values.
-pub const COMPRESSION_FEATURE_LEVEL: FeatureLevel = FeatureLevel(2);
-
-/// The replicated state beside the key space.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Cluster {
-    #[serde(serialize_with = "write_members", deserialize_with = "read_members")]
-    pub(super) members: Arc<Members>,
-    pub(super) alarms: Alarms,
-    /// Of the NOSPACE alarms that end by themselves.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(super) alarm_causes: Vec<(MemberId, AlarmCause)>,
-    pub(super) version: Option<String>,
-    #[serde(default, skip_serializing_if = "Tenants::is_empty", with = "Tenants")]
-    pub(super) tenants: Arc<Tenants>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) import: Option<Import>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) history: Option<History>,
-    /// By member.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(super) incarnations: BTreeMap<u64, super::incarnations::Record>,
-    /// A checkpoint stores this in its version number.
-    #[serde(skip)]
-    pub(super) feature_level: FeatureLevel,
-}
-
-impl Cluster {
-    pub(super) fn origin(&self) -> Origin {
-        let import = self.import.as_ref();
-        Origin {
-            history: self.history.map_or(0, |history| history.id.get()),
-            import_session: import.map_or(0, |import| import.session),
-            build: import.and_then(|import| import.adopted).map_or(0, |adopted| adopted.build),
-        }
-    }
-
-    /// Returns the phase of an import that is not promoted yet.
-    pub(super) fn standby_phase(&self) -> Option<Phase> {
-        self.import.as_ref().map(|import| import.phase).filter(|phase| *phase != Phase::Promoted)
-    }
-}
-
-fn write_members<S: Serializer>(members: &Arc<Members>, to: S) -> Result<S::Ok, S::Error> {
-    members.as_ref().serialize(to)
-}
-
-fn read_members<'de, D: Deserializer<'de>>(from: D) -> Result<Arc<Members>, D::Error> {
-    Members::deserialize(from).map(Arc::new)
-}
 
 /// A handle for readers: cheap to clone, usable from any thread, valid across a restore.
 #[derive(Clone)]
@@ -83,10 +29,10 @@ pub struct State {
 
 /// What only the applier changes. It holds the lock throughout each entry.
 #[derive(Default)]
-pub(super) struct Applying {
-    pub(super) proposals: Proposals,
+pub(crate) struct Applying {
+    pub(crate) proposals: Proposals,
     /// A failed read has left an entry half applied.
-    pub(super) is_torn: bool,
+    pub(crate) is_torn: bool,
 }
 
 struct Shared {
@@ -104,7 +50,7 @@ struct Shared {
 }
 
 impl State {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let shared = Shared {
             applying: Mutex::default(),
             timeline: Mutex::default(),
@@ -211,40 +157,26 @@ impl State {
         *self.shared.applied.lock()
     }
 
-    pub(super) fn lock_applying(&self) -> MutexGuard<'_, Applying> {
+    pub(crate) fn lock_applying(&self) -> MutexGuard<'_, Applying> {
         self.shared.applying.lock()
     }
 
-    pub(super) fn freeze(&self, applying: &Applying) -> Checkpoint {
-        let (index, term) = self.applied();
-        Checkpoint {
-            index,
-            term,
-            cluster: self.cluster(),
-            proposals: applying.proposals.clone(),
-            leases: self.leases().without_keys(),
-            auth: self.auth(),
-            timeline: self.timeline(),
-            space: self.store().freeze(),
-        }
-    }
-
     /// Has no effect below the timeline's feature level, whose checkpoints could not store it.
-    pub(super) fn update_timeline(&self, change: impl FnOnce(&mut Timeline)) {
+    pub(crate) fn update_timeline(&self, change: impl FnOnce(&mut Timeline)) {
         if self.feature_level() >= Timeline::FEATURE_LEVEL {
             change(Arc::make_mut(&mut self.shared.timeline.lock()));
         }
     }
 
-    pub(super) fn set_timeline(&self, timeline: Arc<Timeline>) {
+    pub(crate) fn set_timeline(&self, timeline: Arc<Timeline>) {
         *self.shared.timeline.lock() = timeline;
     }
 
-    pub(super) fn cluster(&self) -> Arc<Cluster> {
+    pub(crate) fn cluster(&self) -> Arc<Cluster> {
         self.shared.cluster.load_full()
     }
 
-    pub(super) fn set_cluster(&self, cluster: Cluster) {
+    pub(crate) fn set_cluster(&self, cluster: Cluster) {
         if cluster.feature_level >= COMPRESSION_FEATURE_LEVEL {
             self.store().start_compressing();
         }
@@ -263,18 +195,12 @@ impl State {
         }
     }
 
-    pub(super) fn set_applied(&self, index: LogIndex, term: Term) {
+    pub(crate) fn set_applied(&self, index: LogIndex, term: Term) {
         *self.shared.applied.lock() = (index, term);
     }
 }
 
 impl State {
-    /// Returns a consistent view, or `None` after a storage fault. Blocks while an entry is being applied.
-    pub fn checkpoint(&self) -> Option<Checkpoint> {
-        let applying = self.lock_applying();
-        (!applying.is_torn).then(|| self.freeze(&applying))
-    }
-
     pub fn timeline(&self) -> Arc<Timeline> {
         Arc::clone(&self.shared.timeline.lock())
     }
