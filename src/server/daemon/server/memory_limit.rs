@@ -21,7 +21,7 @@ pub(super) struct MemoryLimits {
 /// Interprets `--kvorum-memory-limit-bytes`.
 pub(super) fn resolve(flag: i64) -> Result<MemoryLimits, String> {
     match flag {
-        0 => Ok(detect(&|path| fs::read_to_string(path).unwrap_or_default())),
+        0 => Ok(detect(&read_lossy)),
         1..FLAG_BYTES_MIN => Err(format!(
             "--kvorum-memory-limit-bytes={flag} is too low; use at least {FLAG_BYTES_MIN}, 0 to detect the limit, \
              or -1 for none"
@@ -35,7 +35,7 @@ pub(super) fn resolve(flag: i64) -> Result<MemoryLimits, String> {
 
 /// Returns whether a limit is only the size of the machine, because neither a cgroup nor the flag sets one.
 pub(super) fn is_machine_size(bytes: u64) -> bool {
-    field(&fs::read_to_string("/proc/meminfo").unwrap_or_default(), "MemTotal:") == Some(bytes >> 10)
+    field(&read_lossy("/proc/meminfo".as_ref()), "MemTotal:") == Some(bytes >> 10)
 }
 
 /// The statistics of the cgroup that counts socket buffers towards the memory limit. Only cgroup v2 does that.
@@ -43,7 +43,7 @@ pub(super) struct SocketMemory(PathBuf);
 
 impl SocketMemory {
     pub(super) fn find(limit_bytes: u64) -> Option<SocketMemory> {
-        Self::find_with(limit_bytes, &|path| fs::read_to_string(path).unwrap_or_default())
+        Self::find_with(limit_bytes, &read_lossy)
     }
 
     /// Ignores a cgroup with a higher limit, because its sockets may belong to other programs.
@@ -55,8 +55,13 @@ impl SocketMemory {
     }
 
     pub(super) fn bytes(&self) -> u64 {
-        field(&fs::read_to_string(&self.0).unwrap_or_default(), "sock ").unwrap_or(0)
+        field(&read_lossy(&self.0), "sock ").unwrap_or(0)
     }
+}
+
+/// Returns an empty string for a missing file. The name of an unrelated mount need not be UTF-8.
+fn read_lossy(path: &Path) -> String {
+    String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned()
 }
 
 /// `read` returns an empty string for a missing file.
@@ -85,7 +90,7 @@ fn cgroups(read: &dyn Fn(&Path) -> String) -> Vec<PathBuf> {
     mounts.lines().filter_map(|mount| cgroups_below(mount, &cgroups)).flatten().collect()
 }
 
-/// Like [`cgroups`], for the hierarchy of one line of `mountinfo`.
+/// Like [`cgroups`], for the hierarchy of one line of `mountinfo`. procfs would refuse a mount with an empty source.
 fn cgroups_below(mount: &str, cgroups: &str) -> Option<Vec<PathBuf>> {
     let (location, source) = mount.split_once(" - ")?;
     let lists = |names: &str, name| names.split(',').any(|listed| listed == name);
@@ -132,6 +137,15 @@ mod tests {
         assert_eq!(limit(mount, "0::/", &[("/cg/memory.max", "max\n")]), Some(8192));
         let nested = [("/cg/pod/db/memory.max", "300\n"), ("/cg/pod/memory.max", "200\n")];
         assert_eq!(limit(mount, "0::/pod/db", &nested), Some(200));
+    }
+
+    #[test]
+    fn odd_mount_names_do_not_hide_the_limit() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let mounts =
+            b"29 24 8:1 / /media/caf\xe9 rw - vfat /dev/sdb1 rw\n30 24 0:26 / /c\\040g rw - cgroup2  rw\n";
+        fs::write(&file, mounts).unwrap();
+        assert_eq!(limit(&read_lossy(file.path()), "0::/", &[("/c g/memory.max", "100\n")]), Some(100));
     }
 
     #[test]
