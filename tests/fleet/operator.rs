@@ -1,12 +1,13 @@
 //! The operator's process, with the service account and the defaults of `manifests/install.yaml`.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use kvorum::client::{Client, Timeouts};
+use kvorum_testkit::process::status_field;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
 
@@ -36,17 +37,13 @@ impl Operator {
 
     /// `field` is `VmRSS` for the resident memory, or `VmHWM` for its peak.
     pub(crate) fn memory_mib(&self, field: &str) -> Result<f64> {
-        let status = fs::read_to_string(format!("/proc/{}/status", self.pid))?;
-        let kib = status.lines().find_map(|line| line.strip_prefix(field)?.split_whitespace().nth(1));
-        Ok(kib.context("no memory field")?.parse::<f64>()? / 1024.0)
+        Ok(status_field(self.pid.into(), field).context("no memory field")? as f64 / 1024.0)
     }
 
     /// Returns the user and system time of all threads.
     pub(crate) fn cpu_time(&self) -> Result<Duration> {
-        let stat = fs::read_to_string(format!("/proc/{}/stat", self.pid))?;
-        let fields = stat.rsplit_once(") ").context("no command name")?.1.split(' ');
-        let ticks = fields.skip(11).take(2).map(str::parse::<u32>).sum::<Result<u32, _>>()?;
-        Ok(Duration::from_secs(ticks.into()) / u32::try_from(rustix::param::clock_ticks_per_second())?)
+        let stat = procfs::process::Process::new(self.pid.try_into()?)?.stat()?;
+        Ok(Duration::from_secs(stat.utime + stat.stime) / u32::try_from(procfs::ticks_per_second())?)
     }
 
     /// Scrapes the metrics and sums the series that start with `prefix`.

@@ -17,6 +17,7 @@ use kvorum_testkit::gateway::{Gateway, WebSocket, base64, lines};
 use kvorum_testkit::history;
 use kvorum_testkit::load::{Load, PREFIX, events};
 use kvorum_testkit::member::Member;
+use kvorum_testkit::process::status_field;
 use kvorum_testkit::wait::WAIT_TIMEOUT;
 use prost::Message;
 use prost_reflect::{DescriptorPool, DynamicMessage, SerializeOptions};
@@ -100,9 +101,7 @@ fn sorted(prefix: &str, target: SortTarget, order: SortOrder) -> pb::RangeReques
 }
 
 fn peak_memory_mib(member: &Member) -> u64 {
-    let status = std::fs::read_to_string(format!("/proc/{}/status", member.process().pid())).unwrap();
-    status.split_whitespace().skip_while(|word| *word != "VmHWM:").nth(1).unwrap().parse::<u64>().unwrap()
-        >> 10
+    status_field(member.process().pid().into(), "VmHWM").unwrap() >> 10
 }
 
 #[test]

@@ -147,7 +147,7 @@ impl TestContext {
         let mut variables: std::collections::BTreeMap<String, String> = std::env::vars_os()
             .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
             .filter(|(name, _)| name.starts_with("KVORUM_"))
-            .map(|(name, value)| (name, format!("'{}'", value.replace('\'', r"'\''"))))
+            .filter_map(|(name, value)| Some((name, shlex::try_quote(&value).ok()?.into_owned())))
             .collect();
         variables.extend(self.seed.get().map(|seed| ("KVORUM_SEED".to_owned(), seed.to_string())));
         variables.insert("KVORUM_TEST_KEEP".to_owned(), "1".to_owned());

@@ -137,13 +137,9 @@ fn send(pid: i64, signal: Signal) -> rustix::io::Result<()> {
 }
 
 fn all_threads_are(pid: i64, states: &str) -> bool {
-    let threads = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
-    // The state follows the command name, which may itself contain brackets.
-    threads
-        .filter_map(|thread| {
-            fs::read_to_string(thread.path().join("stat")).ok()?.rsplit(") ").next()?.chars().next()
-        })
-        .all(|state| states.contains(state))
+    let process = i32::try_from(pid).ok().and_then(|pid| procfs::process::Process::new(pid).ok());
+    let threads = process.into_iter().flat_map(|process| process.tasks()).flatten().flatten();
+    threads.flat_map(|thread| thread.stat()).all(|stat| states.contains(stat.state))
 }
 
 #[cfg(test)]

@@ -1,7 +1,6 @@
 //! The Kubernetes under test and the programs that a user would reach for: kubectl, helm, etcdctl.
 
 use std::ffi::{OsStr, OsString};
-use std::fs;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
@@ -214,16 +213,13 @@ impl Bench {
 /// The folder in `/proc` of the member's process, on whichever node of this machine.
 pub(crate) fn process_of(member: &str) -> Result<PathBuf> {
     let name = format!("--name={member}");
-    for process in fs::read_dir("/proc")? {
-        let process = process?.path();
-        // No process, or one that has just ended.
-        let Ok(command) = fs::read(process.join("cmdline")) else { continue };
-        let mut words = command.split(|byte| *byte == 0);
-        let program = words.next().unwrap_or_default();
-        if Path::new(&*String::from_utf8_lossy(program)).ends_with("bin/etcd")
-            && words.any(|word| word == name.as_bytes())
+    for process in procfs::process::all_processes()?.flatten() {
+        // The process may have just ended.
+        let Ok(words) = process.cmdline() else { continue };
+        if words.first().is_some_and(|program| Path::new(program).ends_with("bin/etcd"))
+            && words.contains(&name)
         {
-            return Ok(process);
+            return Ok(format!("/proc/{}", process.pid).into());
         }
     }
     anyhow::bail!("no process of {member} on this machine")

@@ -1,6 +1,5 @@
 //! The operator's own Pods: how many there are, where they run, what they take, and scenes in which they die.
 
-use std::fs;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
@@ -157,13 +156,11 @@ fn wakes_late(stage: &Stage, operator: &str) -> Result<()> {
 
 /// The process of the operator in that Pod, on whichever node of this machine.
 fn process_of(pod: &str) -> Result<String> {
-    let name = format!("POD_NAME={pod}");
-    for process in fs::read_dir("/proc")? {
-        let process = process?;
-        // No process, or one that has just ended.
-        let Ok(environment) = fs::read(process.path().join("environ")) else { continue };
-        if environment.split(|byte| *byte == 0).any(|variable| variable == name.as_bytes()) {
-            return Ok(process.file_name().to_string_lossy().into_owned());
+    for process in procfs::process::all_processes()?.flatten() {
+        // The process may have just ended.
+        let Ok(environment) = process.environ() else { continue };
+        if environment.get(std::ffi::OsStr::new("POD_NAME")).is_some_and(|name| name == pod) {
+            return Ok(process.pid.to_string());
         }
     }
     anyhow::bail!("no process of {pod} on this machine")

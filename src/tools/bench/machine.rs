@@ -3,21 +3,17 @@
 use std::fs;
 use std::path::Path;
 
-use crate::usage::read_counter;
+use procfs::{CpuInfo, Current, Meminfo};
 
 pub(crate) fn describe() -> String {
     let cpus = std::thread::available_parallelism().map_or(0, std::num::NonZero::get);
-    let read = |file: &str| fs::read_to_string(file).unwrap_or_default();
-    let info = read("/proc/cpuinfo");
-    let model = info
-        .lines()
-        .find_map(|line| line.strip_prefix("model name")?.split_once(": "))
-        .map_or("", |(_, name)| name);
-    let memory = read_counter("/proc/meminfo", "MemTotal:");
-    let kernel = read("/proc/sys/kernel/osrelease");
+    let info = CpuInfo::current().ok();
+    let model = info.as_ref().and_then(|info| info.model_name(0)).unwrap_or_default();
+    let memory_kib = Meminfo::current().map_or(0, |memory| memory.mem_total >> 10);
+    let kernel = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
     format!(
         "{cpus} CPUs ({model}), {} GB, Linux {}, data on {}",
-        memory.unwrap_or_default() / 1_000_000,
+        memory_kib / 1_000_000,
         kernel.trim(),
         file_system(&std::env::temp_dir())
     )
@@ -25,11 +21,8 @@ pub(crate) fn describe() -> String {
 
 /// The type of the file system that holds `directory`.
 fn file_system(directory: &Path) -> String {
-    let mounts = fs::read_to_string("/proc/self/mounts").unwrap_or_default();
-    let holds = |line: &str| {
-        let mut fields = line.split(' ');
-        let (_, at, kind) = (fields.next()?, fields.next()?, fields.next()?);
-        directory.starts_with(at).then(|| (at.len(), kind.to_owned()))
-    };
-    mounts.lines().filter_map(holds).max().map_or("an unknown file system".to_owned(), |(_, kind)| kind)
+    let mounts = procfs::mounts().unwrap_or_default().into_iter();
+    let holders = mounts.filter(|mount| directory.starts_with(&mount.fs_file));
+    let innermost = holders.max_by_key(|mount| mount.fs_file.len());
+    innermost.map_or("an unknown file system".to_owned(), |mount| mount.fs_vfstype)
 }

@@ -6,6 +6,8 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 use kvorum_ctl::bench::cpu;
+use procfs::process::{Process, Status};
+use rustix::fs::{major, minor, syncfs};
 
 const UNREADABLE: &str = "cannot read a member's counters in /proc";
 
@@ -56,27 +58,20 @@ impl DeviceMeter {
 /// Returns the CPU time of the children that still run, `pids`, and of all that have ended. Unlike a [`Meter`], it
 /// allows processes to start and end during a measurement.
 pub(crate) fn children_cpu_seconds(pids: &[u32]) -> Result<f64> {
-    // The positions of `utime` and `cutime` after the program's name. The system time follows each.
-    const OWN: usize = 11;
-    const ENDED_CHILDREN: usize = 13;
-    let ticks = |pid: u32, field: usize| -> Option<u64> {
-        let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-        let times = stat.rsplit_once(')')?.1.split_whitespace().skip(field).take(2);
-        times.map(|time| time.parse::<u64>().ok()).sum()
-    };
-    let running: u64 = pids.iter().filter_map(|pid| ticks(*pid, OWN)).sum();
-    let ended = ticks(std::process::id(), ENDED_CHILDREN).context(UNREADABLE)?;
-    Ok((running + ended) as f64 / rustix::param::clock_ticks_per_second() as f64)
+    let stats = processes(pids).flat_map(|process| process.stat());
+    let running: u64 = stats.map(|stat| stat.utime + stat.stime).sum();
+    let own = Process::myself().and_then(|own| own.stat()).context(UNREADABLE)?;
+    Ok((running as f64 + (own.cutime + own.cstime) as f64) / procfs::ticks_per_second() as f64)
 }
 
 /// Returns the largest resident memory of the processes, including mapped files.
 pub(crate) fn resident_megabytes(pids: &[u32]) -> Result<f64> {
-    largest_megabytes(pids, "VmRSS:")
+    largest_megabytes(pids, |status| status.vmrss)
 }
 
 /// Returns the largest resident memory that is not backed by a file.
 pub(crate) fn anonymous_megabytes(pids: &[u32]) -> Result<f64> {
-    largest_megabytes(pids, "RssAnon:")
+    largest_megabytes(pids, |status| status.rssanon)
 }
 
 /// Returns the space that is allocated to a file or a directory tree.
@@ -86,7 +81,7 @@ pub(crate) fn disk_megabytes(path: &Path) -> f64 {
     metadata.blocks() as f64 * 512e-6 + entries.map(|entry| disk_megabytes(&entry.path())).sum::<f64>()
 }
 
-/// Returns the number after `label` in a kernel file that has one counter on each line.
+/// Returns the number after `label` in a cgroup's file that has one counter on each line.
 pub(crate) fn read_counter(file: impl AsRef<Path>, label: &str) -> Option<u64> {
     fs::read_to_string(file).ok()?.lines().find_map(|line| {
         let mut words = line.split_whitespace();
@@ -94,16 +89,18 @@ pub(crate) fn read_counter(file: impl AsRef<Path>, label: &str) -> Option<u64> {
     })
 }
 
-fn largest_megabytes(pids: &[u32], label: &str) -> Result<f64> {
-    let kibibytes = pids.iter().filter_map(|pid| read_counter(format!("/proc/{pid}/status"), label)).max();
+/// Leaves out the processes that have exited.
+fn processes(pids: &[u32]) -> impl Iterator<Item = Process> {
+    pids.iter().flat_map(|pid| Process::new(pid.cast_signed()))
+}
+
+fn largest_megabytes(pids: &[u32], field: fn(Status) -> Option<u64>) -> Result<f64> {
+    let kibibytes = processes(pids).flat_map(|process| process.status()).filter_map(field).max();
     Ok(kibibytes.context(UNREADABLE)? as f64 * 1024e-6)
 }
 
 /// Syncs the file system of `$TMPDIR`, and returns the bytes that its block device has written since boot.
-#[cfg(target_os = "linux")]
 fn device_written_bytes() -> Option<u64> {
-    use rustix::fs::{major, minor, syncfs};
-
     let directory = fs::File::open(std::env::temp_dir()).ok()?;
     let device = directory.metadata().ok()?.dev();
     syncfs(&directory).ok()?;
@@ -112,15 +109,9 @@ fn device_written_bytes() -> Option<u64> {
     Some(stat.split_whitespace().nth(6)?.parse::<u64>().ok()? * 512)
 }
 
-#[cfg(not(target_os = "linux"))]
-fn device_written_bytes() -> Option<u64> {
-    None
-}
-
 fn wake_ups(pids: &[u32]) -> u64 {
-    let threads =
-        pids.iter().filter_map(|pid| fs::read_dir(format!("/proc/{pid}/task")).ok()).flatten().flatten();
-    threads.filter_map(|thread| read_counter(thread.path().join("status"), "voluntary_ctxt_switches:")).sum()
+    let threads = processes(pids).flat_map(|process| process.tasks()).flatten().flatten();
+    threads.filter_map(|thread| thread.status().ok()?.voluntary_ctxt_switches).sum()
 }
 
 #[cfg(test)]
@@ -130,8 +121,22 @@ mod tests {
     #[test]
     fn a_counter_is_found_by_its_whole_label() {
         let file = tempfile::NamedTempFile::new().unwrap();
-        fs::write(&file, "oom_kill_disable 1\noom_kill 2\nRssAnon:\t  3 kB\n").unwrap();
-        let found = ["oom_kill", "RssAnon:", "oom"].map(|label| read_counter(&file, label));
-        assert_eq!(found, [Some(2), Some(3), None]);
+        fs::write(&file, "oom_kill_disable 1\noom_kill 2\n").unwrap();
+        let found = ["oom_kill", "oom"].map(|label| read_counter(&file, label));
+        assert_eq!(found, [Some(2), None]);
+    }
+
+    #[test]
+    fn the_counters_of_a_running_process_are_read() {
+        let touched = std::hint::black_box(vec![1_u8; 32_000_000]);
+        let own = [std::process::id()];
+        let anonymous = anonymous_megabytes(&own).unwrap();
+        assert!((touched.len() as f64 / 1e6..32_000.0).contains(&anonymous), "{anonymous} MB");
+        assert!(resident_megabytes(&own).unwrap() >= 32.0);
+        // The kernel counts CPU time in ticks, so the first reads may find none.
+        assert!((0..1_000_000).any(|_| children_cpu_seconds(&own).unwrap() > 0.0));
+        std::thread::park_timeout(std::time::Duration::from_millis(10));
+        assert!(wake_ups(&own) > 0);
+        assert!(resident_megabytes(&[i32::MAX.cast_unsigned()]).is_err());
     }
 }

@@ -91,5 +91,5 @@ impl<'a> Shell<'a> {
 }
 
 pub(super) fn quote(word: &str) -> String {
-    format!("'{}'", word.replace('\'', r"'\''"))
+    shlex::try_quote(word).expect("a word has no NUL").into_owned()
 }

@@ -124,9 +124,10 @@ fn open_role_warning(schedule: &KvorumBackupSchedule, role: &OpenRole) -> Cause 
     let store = &schedule.spec.store;
     let settings =
         [("store", &store.url), ("store-endpoint", &store.endpoint), ("store-region", &store.region)];
-    let flag = |name, value: &String| format!(" --{name}='{}'", value.replace('\'', r"'\''"));
+    let quoter = shlex::Quoter::new().allow_nul(true);
+    let flag = |name, value: &String| Some(format!(" --{name}={}", quoter.quote(value).ok()?));
     let mut flags: String =
-        settings.into_iter().filter_map(|(name, value)| Some(flag(name, value.as_ref()?))).collect();
+        settings.into_iter().filter_map(|(name, value)| flag(name, value.as_ref()?)).collect();
     let mut place = "with the store's credentials";
     if store.url.is_none() {
         flags = " --store=DIRECTORY".to_owned();

@@ -47,8 +47,7 @@ pub(crate) fn check_first_start(restored: &[Member], flags: &BootstrapFlags) -> 
 
 /// Returns `text` as one word of a shell command.
 fn quote(text: &str) -> String {
-    let is_plain = text.chars().all(|char| char.is_ascii_alphanumeric() || "-_.,:/=".contains(char));
-    if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
+    shlex::Quoter::new().allow_nul(true).quote(text).expect("only NUL can be refused").into_owned()
 }
 
 #[derive(Debug, PartialEq, Eq)]

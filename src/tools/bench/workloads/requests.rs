@@ -245,7 +245,6 @@ fn evict(path: &Path) -> std::io::Result<()> {
     }
     let file = std::fs::File::open(path)?;
     file.sync_all()?;
-    #[cfg(target_os = "linux")]
     rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed)?;
     Ok(())
 }

@@ -130,7 +130,7 @@ fn an_open_role_warns_with_its_command_until_it_is_declared() {
     db.archived = Some(UnrelatedHistories { open_role, ..report(&[]) });
     db.schedule.spec.acknowledged_histories = vec!["a".into(), "b".into()];
     let notes = db.step("10:31:00", "False RoleUndeclared");
-    assert!(notes[0].contains("`kvorumctl backup declare b --replace --store='s3://"), "{notes:?}");
+    assert!(notes[0].contains("`kvorumctl backup declare b --replace --store=s3://"), "{notes:?}");
     db.archived = Some(report(&[]));
     db.step("10:32:00", "True NoUnrelatedHistory");
 }

@@ -69,8 +69,5 @@ fn replace(path: &Path, text: Option<String>) -> io::Result<()> {
 
 fn quote(text: impl AsRef<Path>) -> String {
     let text = text.as_ref().to_string_lossy();
-    match text.chars().all(|c| c.is_ascii_alphanumeric() || "/._-:,".contains(c)) {
-        true => text.into_owned(),
-        false => format!("'{}'", text.replace('\'', r"'\''")),
-    }
+    shlex::Quoter::new().allow_nul(true).quote(&text).expect("only NUL can be refused").into_owned()
 }
