@@ -6,6 +6,7 @@ use kvorum_api::ConditionReason::{
 };
 use kvorum_api::ConditionStatus::{False, True, Unknown};
 use kvorum_core::feature::FeatureLevel;
+use kvorum_core::types::Release;
 
 use crate::condition::Verdict;
 use crate::feature::{
@@ -15,7 +16,7 @@ use crate::names::MemberName;
 use crate::observed::{Member, Observed};
 use crate::old_members;
 
-/// Returns `None` if the cluster is at level 0 and nothing asks for a level.
+/// Returns `None` if the cluster is at level 0, nothing asks for a level, and no member is outdated.
 pub(super) fn condition(observed: &Observed) -> Option<Verdict> {
     if let Some(old) = old_members::guard(observed) {
         return Some(Verdict::new(False, MembersTooOld, old.describe(observed)));
@@ -24,14 +25,14 @@ pub(super) fn condition(observed: &Observed) -> Option<Verdict> {
     let level = cluster_level(observed);
     let waiting = waiting_fields(&observed.spec, level.unwrap_or_default());
     if requested.is_none() && waiting.is_empty() && level.unwrap_or_default().is_base() {
-        return None;
+        return outdated(observed);
     }
     let Some(level) = level else {
         return Some(Verdict::new(Unknown, StaleView, "no member has reported its feature level"));
     };
     let verdict =
         conflict(observed).or_else(|| waiting.first().map(|(field, needs)| pending(observed, field, *needs)));
-    Some(verdict.unwrap_or_else(|| reached(observed, level, requested)))
+    Some(verdict.or_else(|| outdated(observed)).unwrap_or_else(|| reached(observed, level, requested)))
 }
 
 /// Reports members or a spec that are behind a level that was already raised.
@@ -53,6 +54,20 @@ fn conflict(observed: &Observed) -> Option<Verdict> {
          lowered; set it to {required} or remove it"
     );
     Some(Verdict::new(False, FeatureLevelAlreadyRaised, message))
+}
+
+/// Warns of members that are older than the last release. The condition stays true, because nothing waits for them.
+fn outdated(observed: &Observed) -> Option<Verdict> {
+    let own = Release::own();
+    let last = Release { minor: own.minor.checked_sub(1)?, ..own };
+    let oldest = observed.members.values().filter_map(Member::release).min()?;
+    (oldest < last && !old_members::is_old_release(oldest)).then(|| {
+        let message = format!(
+            "members run Kvorum {oldest}, but the operator of {own} is tested only with {last} and later; upgrade \
+             them through Kvorum {last}, one minor release at a time, with spec.image"
+        );
+        Verdict::new(True, MembersTooOld, message)
+    })
 }
 
 /// Explains why the cluster has not reached the level that `field` needs.

@@ -79,6 +79,11 @@ impl Report {
                 condition.reason,
                 ConditionReason::TenantsFailed | ConditionReason::DefaultsNotApplied
             ),
+            // If it is false, a pending change or Degraded has the Warning.
+            ConditionType::FeatureLevelReady => {
+                (condition.status, condition.reason)
+                    == (ConditionStatus::True, ConditionReason::MembersTooOld)
+            }
             ConditionType::TLSReady => tls::is_warning(condition.reason),
             ConditionType::Progressing => condition.reason == ConditionReason::AwaitingConfirmation,
             ConditionType::WayBackAvailable => condition.reason == ConditionReason::WayBackLost,

@@ -346,7 +346,7 @@ fn is_problem(condition: &Condition) -> bool {
         _ if condition.reason == ConditionReason::AuthWithoutTLS => true,
         _ if condition.reason == ConditionReason::SharedCertificateIsUser => true,
         _ if condition.reason == ConditionReason::DefaultsNotApplied => true,
-        _ if condition.reason == ConditionReason::TenantsUndeclared => true,
+        _ if condition.reason == ConditionReason::MembersTooOld => true,
         _ if matches!(
             condition.reason,
             ConditionReason::AwaitingPromotion | ConditionReason::AuthPending

@@ -1,12 +1,12 @@
 //! Upgrade, deferral and rollback. The model's default image runs this release, and its level starts at 0.
 
 use kvorum_api::ConditionReason::{
-    DowngradeRefused, FeatureLevelAlreadyRaised, FeatureLevelCurrent, FeatureLevelDeferred,
+    AsSpecified, DowngradeRefused, FeatureLevelAlreadyRaised, FeatureLevelCurrent, FeatureLevelDeferred,
     FeatureLevelPending, MembersTooOld, StaleView,
 };
 use kvorum_api::ConditionStatus::{False, True, Unknown};
-use kvorum_api::ConditionType::{Degraded, FeatureLevelReady};
-use kvorum_api::{Condition, ConditionReason, ConditionStatus, ConditionType, Phase};
+use kvorum_api::ConditionType::{Degraded, FeatureLevelReady, Ready};
+use kvorum_api::{Condition, ConditionReason, ConditionStatus, ConditionType, KvorumClusterStatus, Phase};
 use kvorum_core::feature::FeatureLevel;
 use kvorum_core::types::Release;
 
@@ -14,6 +14,7 @@ use super::model::World;
 use crate::feature::minimum_release;
 use crate::observed::Response;
 use crate::reason::{Halt, Reason};
+use crate::report::Report;
 use crate::settings::Settings;
 use crate::step::Step;
 
@@ -75,9 +76,44 @@ fn a_cluster_that_is_held_at_a_low_level_is_updated_and_rolled_back() {
             apply(&mut world, minor, Some(0));
             world.assert_at_rest();
             assert_eq!(world.status.kvorum_version, Some(format!("0.{minor}")));
-            assert_condition(&world, FeatureLevelReady, True, FeatureLevelDeferred, "keeps the level at 0");
+            if minor == 7 {
+                assert_condition(
+                    &world,
+                    FeatureLevelReady,
+                    True,
+                    FeatureLevelDeferred,
+                    "keeps the level at 0",
+                );
+            }
             assert_eq!((world.status.pending_changes.len(), &world.status.next_step), (0, &None));
         }
+    }
+}
+
+#[test]
+fn members_before_the_last_release_get_one_warning_that_holds_nothing_up() {
+    let mut world = World::new(3);
+    world.feature_level = FeatureLevel(4);
+    let warnings = |world: &World, previous: &KvorumClusterStatus| {
+        let report = Report { status: (*world.status).clone(), event: None };
+        let events = report.warnings(previous).into_iter();
+        events.filter(|event| event.warning && event.reason == "MembersTooOld").count()
+    };
+    for (minor, replicas) in [(5, 3), (6, 5)] {
+        let previous = (*world.status).clone();
+        world.spec.replicas = replicas;
+        apply(&mut world, minor, None);
+        world.assert_at_rest();
+        assert_condition(&world, FeatureLevelReady, True, MembersTooOld, &format!("run Kvorum 0.{minor}"));
+        assert_condition(&world, FeatureLevelReady, True, MembersTooOld, "through Kvorum 0.7");
+        assert_condition(&world, Ready, True, AsSpecified, "");
+        assert_eq!([warnings(&world, &previous), warnings(&world, &world.status)], [1, 0]);
+    }
+    for minor in [7, 8] {
+        apply(&mut world, minor, None);
+        world.assert_at_rest();
+        assert_condition(&world, FeatureLevelReady, True, FeatureLevelCurrent, "level 4");
+        assert_eq!(warnings(&world, &KvorumClusterStatus::default()), 0);
     }
 }
 
