@@ -86,8 +86,7 @@ fn other_releases_get_a_verdict_too() {
     let later = |may_serve: bool| json!({ "verdict": { "mayServe": may_serve, "mayLead": true, "causes": ["Later"] } });
     for (state, cause) in [
         (json!({ "state": "voter" }), None),
-        (json!({ "state": "safe" }), Some(Cause::DataCorrupt)),
-        (json!({ "state": "safe", "waitingFor": [{}] }), Some(Cause::DataLost)),
+        (json!({ "state": "safe" }), Some(Cause::Unknown)),
         (json!({ "state": "safe", "reasonCode": "DataCopied" }), Some(Cause::DataCopied)),
         (json!({ "state": "starting", "needsRelease": "0.2" }), Some(Cause::DataTooNew)),
         (later(true), None),
@@ -97,7 +96,7 @@ fn other_releases_get_a_verdict_too() {
     }
     let probe = |metrics| StatusProbe::of(Some(metrics), &Ok(None));
     assert_eq!(probe("etcd_server_has_leader 1"), StatusProbe::Serving);
-    assert_eq!(probe("etcd_server_has_leader 1\nkvorum_server_stalled 1"), StatusProbe::Impaired);
+    assert_eq!(probe("etcd_server_has_leader 0"), StatusProbe::NoLeader);
 }
 
 #[test]

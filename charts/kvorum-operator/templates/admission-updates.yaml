@@ -4,7 +4,6 @@ by deleting and recreating the resource. An expression that fails is Invalid too
 apply stores. Flux also recreates a resource if a message contains "immutable".
 */ -}}
 {{- if dig "updateProtection" "enabled" true .Values.AsMap }}
-{{- $oldCrds := ". Only if you have rolled the CRDs back to Kvorum 0.6, which lacks spec.disable, delete this binding" }}
 # Only spec.disable turns a cluster's tls, auth or networkPolicy off. An omitted chart value does not scale it in.
 {{ include "kvorum.policy" (list . "section-protection") }}
 spec:
@@ -83,7 +82,7 @@ spec:
       messageExpression: >-
         'this update omits ' + variables.dropped.map(name, 'spec.' + name).join(' and ') +
         ', and an omission turns no protection off: keep the section as it is, for example by passing Helm the same values. To turn it off' +
-        variables.effect + ', list it in spec.disable' + variables.turnOff + variables.rollbackAdvice + '{{ $oldCrds }}'
+        variables.effect + ', list it in spec.disable' + variables.turnOff + variables.rollbackAdvice
       message: "this update omits spec.tls, spec.auth or spec.networkPolicy: keep the section as it is, or list it in spec.disable"
       reason: Forbidden
     - expression: "variables.turnedOn.size() == 0"
@@ -138,7 +137,7 @@ spec:
         (variables.current == '' ? 'this update omits spec.store.encryption, which has the type ' + variables.previous :
           'this update weakens spec.store.encryption from the type ' + variables.previous + ' to ' + variables.current) +
         ': keep the section as it is. If you intend this, list encryption in spec.disable, or run ' + variables.patch +
-        '\'{"spec":{"disable":["encryption"],"store":{"encryption":' + variables.weakened + '}}}\'`{{ $oldCrds }}'
+        '\'{"spec":{"disable":["encryption"],"store":{"encryption":' + variables.weakened + '}}}\'`'
       message: "this update removes or weakens spec.store.encryption: keep it, or list encryption in spec.disable"
       reason: Forbidden
     # An entry that stayed in the list would let the next omission through. It may remain beside the weaker type that it allowed.

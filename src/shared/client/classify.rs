@@ -45,14 +45,11 @@ fn why_not_running(state: &MemberState) -> Option<Cause> {
         (_, Some(ReasonCode::DataDiverged)) => Cause::DataDiverged,
         (_, Some(ReasonCode::DataLost)) => Cause::DataLost,
         (_, Some(ReasonCode::DataCorrupt)) => Cause::DataCorrupt,
-        // Kvorum 0.1 has no codes. A member learns from its peers that its data is lost, but detects corruption itself.
-        (ServerState::Safe, _) if state.waiting_for.is_empty() => Cause::DataCorrupt,
-        (ServerState::Safe, _) => Cause::DataLost,
         (ServerState::Refused, _) => Cause::Refused,
         (ServerState::Hold, _) if state.position.stage != "founding" => Cause::Held,
         (ServerState::Starting | ServerState::Hold, _) => Cause::Starting,
         (ServerState::Removed, _) => Cause::Removed,
-        (ServerState::Unknown, _) => Cause::Unknown,
+        (ServerState::Safe | ServerState::Unknown, _) => Cause::Unknown,
         (ServerState::Voter | ServerState::Learner, _) => return None,
     })
 }
@@ -65,9 +62,5 @@ fn of_metrics(metrics: &str) -> Verdict {
         let labels = metrics.lines().filter_map(|line| line.strip_prefix("kvorum_server_impaired{cause=\""));
         return Verdict::parse(may_serve, labels.filter_map(|label| label.strip_suffix("\"} 1")));
     }
-    Verdict::default()
-        .with(Cause::NoLeader, flag("etcd_server_has_leader") != Some(true))
-        .with(Cause::VolumeFull, flag("kvorum_disk_stepped_aside") == Some(true))
-        // The metric of Kvorum 0.5 does not say whether the member's own disk is the cause.
-        .with(Cause::ReplicationStalled, flag("kvorum_server_stalled") == Some(true))
+    Verdict::default().with(Cause::NoLeader, flag("etcd_server_has_leader") != Some(true))
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use kvorum_client::{Client, Error, ErrorKind};
+use kvorum_client::{Client, Error};
 use kvorum_core::reason::ReasonCode;
 use kvorum_core::transfer::migration::{MigrationPhase, MigrationStatus};
 use kvorum_core::transfer::switch::SwitchMode as Mode;
@@ -142,9 +142,6 @@ pub(crate) async fn check_members(target: &Client) -> Result<(), TransferError> 
         match result {
             Err(error) if error.reason() == Some(ReasonCode::ForwardingUnavailable) => {
                 return Err(refused(format!("{endpoint}: {error}")));
-            }
-            Err(error) if error.kind() == ErrorKind::Unimplemented => {
-                return Err(refused(format!("{endpoint} cannot forward; upgrade it to Kvorum 0.3 or later")));
             }
             Err(error) if !has_passed => return Err(LoadError::from(error).into()),
             _ => {}

@@ -60,7 +60,9 @@ pub(crate) async fn run(
         None => {
             cluster = session.patch(&cluster, patch(&cluster, &request)).await?;
             let offer = tokio::time::timeout(OFFER_TIMEOUT, await_offer(session, name, &request)).await;
-            offer.context("the operator offered no confirmation, so nothing was restored; check that it runs release 0.3")??
+            offer.context(
+                "the operator offered no confirmation, so nothing was restored; check that it runs",
+            )??
         }
     };
     // A relative time would select another point when the command runs again.

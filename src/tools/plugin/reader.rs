@@ -125,8 +125,7 @@ impl Request<'_> {
                 }
                 None => ensure!(
                     started.elapsed() < ACCEPT_TIMEOUT,
-                    "no Pod was started for schedule {name}; check that the operator runs, and that it and its CRDs are \
-                     of release 0.4 or later"
+                    "no Pod was started for schedule {name}; check that the operator runs"
                 ),
             }
             tokio::time::sleep(POLL_INTERVAL).await;

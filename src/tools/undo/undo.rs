@@ -187,9 +187,7 @@ impl Undo {
         };
         let (writes, skipped) = inputs.decide()?;
         let has_time = matches!(self.to, Point::Time(_)) || matches!(self.until, Some(Point::Time(_)));
-        // Kvorum 0.4 did not pin times.
-        let is_pinned =
-            self.to == Point::Now || has_time && confirmed.is_none_or(|id| id.source_revision.is_some());
+        let is_pinned = self.to == Point::Now || has_time;
         let id = PlanId::new(start.cluster_id, &inputs, &writes, is_pinned.then_some(&self.wording));
         if let Some(confirmed) = confirmed.filter(|confirmed| *confirmed != id) {
             return Err(mismatch(confirmed));

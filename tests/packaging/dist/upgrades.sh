@@ -3,7 +3,7 @@
 
 # Unpacks the last release into OLD, as the page calls it, and loads its images.
 prepare_old_release() {
-  local release=${KVORUM_UPGRADE_FROM:?name the last release, such as 0.6} commit program
+  local release=${KVORUM_UPGRADE_FROM:?name the last release, such as 0.7} commit program
   commit=$(awk '/release.sh/ { print $(NF - 1) }' "$root/tests/tools/kvorum-$release/build.sh")
   old_version=$release.0
   mkdir "$work/OLD"
@@ -90,10 +90,10 @@ test_helm_rollback() {
   check_kept_policies
 }
 
-# Runs the last release's operator, and then its CRDs, under this release's admission policies.
+# Runs the last release's operator under this release's admission policies.
 check_kept_policies() {
   as_user 'helm upgrade kvorum-operator charts/kvorum-operator -n kvorum-system --wait --reset-values'
-  kubectl patch kvc/db --type merge --patch 'spec: {deletionProtection: true, networkPolicy: {}}'
+  kubectl patch kvc/db --type merge --patch 'spec: {deletionProtection: true}'
   kubectl wait pvc/db-{0,1,2} '--for=jsonpath={.metadata.labels.kvorum\.dev/deletion-protection}=true' --timeout=5m
 
   as_user "helm upgrade kvorum-operator charts/kvorum-operator -n kvorum-system --wait --set image.tag=$old_version"
@@ -101,15 +101,7 @@ check_kept_policies() {
   scale_in db 1
   check_protected db
 
-  # The old CRDs drop spec.disable, and the policy that asks for it stays.
-  as_user 'helm rollback kvorum-operator 1 -n kvorum-system --wait'
-  local remove=(kubectl patch kvc/db --type merge --patch 'spec: {networkPolicy: null, disable: [networkPolicy]}')
-  wait_for 60 "the policy names the way out" refuses "delete this binding" "${remove[@]}" --dry-run=server
-  kubectl delete validatingadmissionpolicybinding kvorum-operator-section-protection
-  wait_for 60 "the section can be removed" "${remove[@]}"
-
   as_user 'helm upgrade kvorum-operator charts/kvorum-operator -n kvorum-system --wait --reset-values'
   check_protected db
   check_cluster db 1
-  kubectl get validatingadmissionpolicybinding kvorum-operator-section-protection
 }

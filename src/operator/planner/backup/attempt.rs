@@ -43,7 +43,7 @@ pub struct ObservedBackup<'a> {
     pub desired_hash: Option<&'a str>,
     /// Why no Pod can be created.
     pub blocker: Option<&'a Cause>,
-    /// Why a snapshot that is taken now is suspect. `kvorumctl` 0.2 does not report that itself.
+    /// Why a snapshot that is taken now is suspect. The operator sees all members, and `kvorumctl` only one.
     pub suspicion: Option<&'a str>,
     pub now: Timestamp,
 }

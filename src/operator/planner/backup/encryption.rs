@@ -66,7 +66,7 @@ pub(super) fn is_forbidden(archiver: &Pod, store: &BackupStore) -> bool {
 }
 
 /// Returns why the schedule must start no writer. `newest` is its last successful backup. The admission policy may be
-/// absent, and `kvorumctl` 0.6 would not refuse.
+/// absent.
 pub(super) fn find_omission(
     schedule: &KvorumBackupSchedule,
     newest: Option<&KvorumBackupStatus>,

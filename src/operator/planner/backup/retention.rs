@@ -1,6 +1,6 @@
 //! Holds back a retention that could be meant as months, such as `6m`.
 //!
-//! A stored schedule may have one, and `kvorumctl` 0.6 would apply it. So the backup's Pod gets no retention at all.
+//! A stored schedule may have one, so the backup's Pod gets no retention at all.
 
 use kvorum_api::BackupRetention;
 use kvorum_core::units::describe_ambiguous_minutes;

@@ -73,7 +73,7 @@ pub(super) fn plan(
         _ if let Some(role) = open_role => (False, open_role_warning(schedule, role)),
         Some((_, open)) if open.count > 0 => (False, warning(schedule, &open)),
         _ if is_unreported => {
-            let message = "The last backup did not check the store for unrelated histories; it needs Kvorum 0.3 and \
+            let message = "The last backup did not check the store for unrelated histories; it needs \
                  permission to list the store";
             (Unknown, Cause::new(BackupReason::NotReported, message))
         }

@@ -93,7 +93,10 @@ pub(super) fn exceeds_quota(
     admission: &Admission,
 ) -> Option<String> {
     let Some(needed) = verified.store_bytes else {
-        return Some("the verification reported no size, because its image is older than Kvorum 0.4; update spec.image".to_owned());
+        return Some(
+            "the verification reported no size, so the data may not fit the space quota; update spec.image"
+                .to_owned(),
+        );
     };
     let reported = observed.memory().storage.map(|storage| storage.quota_bytes);
     let declared = observed.spec.storage.quota.as_deref().and_then(bytes).map(|quota| quota as i64);

@@ -231,7 +231,6 @@ impl Observed {
         Protections {
             sections: self.protections.clone(),
             default_tls: self.default_tls.filter(|default| *default != DefaultTls::Plaintext),
-            is_omitted: !self.omitted_protections.is_empty(),
             was_reverted: self.awaits_tls_section(),
         }
     }

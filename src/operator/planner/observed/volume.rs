@@ -174,9 +174,6 @@ pub struct Protections {
     /// The TLS that protects it without a section. It is never `Plaintext`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub default_tls: Option<DefaultTls>,
-    /// The spec omits one of the sections.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub is_omitted: bool,
     /// The data has shown that it requires TLS, although the PVC recorded none. The spec may be just as outdated, so
     /// only `spec.tls` ends this.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -186,11 +183,6 @@ pub struct Protections {
 impl Protections {
     fn is_empty(&self) -> bool {
         *self == Self::default()
-    }
-
-    /// Returns whether the data has a protection that the spec does not show.
-    pub fn is_beyond_spec(&self) -> bool {
-        self.default_tls.is_some() || self.is_omitted || self.was_reverted
     }
 }
 

@@ -104,7 +104,6 @@ fn desired_annotations(
         desired.insert(member.name.clone(), annotations);
     }
     desired.extend(replaced_by_restore(observed));
-    update_unused_volumes(observed, &mut desired);
     desired
 }
 
@@ -136,19 +135,6 @@ fn annotations_without_list(observed: &Observed) -> BTreeMap<MemberName, VolumeA
         Some((name.clone(), annotations))
     });
     desired.collect()
-}
-
-/// Kvorum 0.6 refuses a cluster if any of its volumes has a protection that the spec does not show. Once the spec shows
-/// them all, the volumes of former members are updated too, so that they do not cause that refusal.
-fn update_unused_volumes(observed: &Observed, desired: &mut BTreeMap<MemberName, VolumeAnnotations>) {
-    let current = observed.protections_to_record();
-    for (name, volume) in observed.volumes() {
-        let Some(annotations) = desired.get(name).or(volume.annotations.as_ref()) else { continue };
-        if annotations.protections.is_beyond_spec() && annotations.protections != current {
-            let annotations = VolumeAnnotations { protections: current.clone(), ..annotations.clone() };
-            desired.insert(name.clone(), annotations);
-        }
-    }
 }
 
 /// Returns corrected annotations if the member reports another epoch than its PVC records. Either a planned recovery did

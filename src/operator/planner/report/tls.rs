@@ -120,7 +120,7 @@ fn transition(observed: &Observed) -> Option<(ConditionReason, String)> {
             "restarting members with the new spec.tls"
         }
         TlsMode::Off if cluster_level(observed).is_some_and(|level| level < TLS_LEVEL) => {
-            "spec.tls needs feature level 1; upgrade all members to Kvorum 0.2 and unset spec.featureLevel"
+            "spec.tls needs feature level 1; see the condition FeatureLevelReady"
         }
         TlsMode::Off => "waiting for a running cluster with quorum and no unmanaged members",
         TlsMode::Permissive => "step 1 of 2: enabling TLS alongside plaintext",

@@ -33,7 +33,7 @@ pub(crate) fn backup_pod(
     } else {
         args.push(format!("--id={}", backup.uid()?));
         args.extend(spec.schedule_name.as_ref().map(|name| format!("--schedule={name}")));
-        // `kvorumctl` 0.2 would prune good backups after a suspect one.
+        // `kvorumctl` asks one member, so it may not know that the backup is suspect.
         let is_suspect = ClusterState::of(&spec.cluster_name, cluster).suspicion().is_some();
         if let Some(retention) = &spec.retention
             && !is_suspect
@@ -87,7 +87,6 @@ pub(super) fn access(cluster: &KvorumCluster, spec: &KvorumBackupSpec) -> Option
         access.args.extend(recipient_flags(store));
         access = access.and(digest_access(&name));
     } else if spec.accept.contains(&BackupRisk::Plaintext) {
-        // `kvorumctl` 0.6 would exit on the flag, and ignores the variable.
         let value = Some(Risk::Plaintext.to_string());
         access.env.push(EnvVar { name: ACCEPT_VARIABLE.to_owned(), value, ..EnvVar::default() });
     }

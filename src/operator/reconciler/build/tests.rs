@@ -164,10 +164,11 @@ fn volume_annotations_survive_a_round_trip() {
         kvorum_planner::tls::TlsMode::Strict,
         r#"{"sections": ["auth", "networkPolicy"], "defaultTls": "Peers"}"#,
     );
-    let omitted =
-        protected(kvorum_planner::tls::TlsMode::Off, r#"{"sections": ["auth"], "isOmitted": true}"#);
+    let mut stored = annotations_of(&peers);
+    stored.insert("kvorum.dev/tls".into(), "Strict,Peers,Omitted".into());
+    assert_eq!(parse_annotations(&stored), Ok(Some(peers.clone())));
     assert_eq!(annotations_of(&peers)["kvorum.dev/tls"], "Strict,Peers");
-    for annotations in [annotations(), uninitialized, retired, quarantined, peers, omitted] {
+    for annotations in [annotations(), uninitialized, retired, quarantined, peers] {
         assert_eq!(parse_annotations(&annotations_of(&annotations)), Ok(Some(annotations)));
     }
     assert_eq!(parse_annotations(&map(&[("note", "yes")])), Ok(None));

@@ -120,12 +120,10 @@ fn read<T>(
     }
 }
 
-/// Follows the TLS mode with the protections that the spec does not show, as in `Strict,Mutual`. The operator of Kvorum
-/// 0.6 cannot parse that. It therefore leaves the cluster alone, and does not take the omission for a request.
+/// Follows the TLS mode with the protections that the spec does not show, as in `Strict,Mutual`.
 fn format_tls(annotations: &VolumeAnnotations) -> Option<String> {
     let mut words = vec![format!("{:?}", annotations.tls)];
     words.extend(annotations.protections.default_tls.map(|default| format!("{default:?}")));
-    words.extend(annotations.protections.is_omitted.then(|| "Omitted".to_owned()));
     words.extend(annotations.protections.was_reverted.then(|| "Reverted".to_owned()));
     (!annotations.tls.is_off() || words.len() > 1).then(|| words.join(","))
 }
@@ -138,7 +136,8 @@ fn parse_tls(text: &str) -> Option<(TlsMode, Protections)> {
         match word {
             "Mutual" => protections.default_tls = Some(DefaultTls::Mutual),
             "Peers" => protections.default_tls = Some(DefaultTls::Peers),
-            "Omitted" => protections.is_omitted = true,
+            // Kvorum 0.7 added this while the spec omitted a section.
+            "Omitted" => {}
             "Reverted" => protections.was_reverted = true,
             _ => return None,
         }

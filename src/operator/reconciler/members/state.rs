@@ -211,6 +211,7 @@ mod tests {
             }
         }
         let member = MemberState {
+            reason_code: Some(ReasonCode::DataLost),
             waiting_for: vec![Waiting::default()],
             ..member_state(ServerState::Safe, "member", CHECKSUM_OK)
         };

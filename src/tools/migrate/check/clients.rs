@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::findings::MISSING_VOTER;
 use super::holders::{self, Forwarded, Holder, Sample};
-use super::survey::OLD_TARGET;
+use super::survey::NO_SETTINGS;
 use super::{members, metrics};
 use crate::direct::{self, Write};
 use crate::forward::{inspect_members, no_lists};
@@ -132,7 +132,7 @@ impl Migration {
             let members = inspect(&self.target, no_lists()).await;
             direct::generations(&members).ok_or(MISSING_VOTER)?;
             let by_id = members.iter().map(|member| Some((member.header?.member_id, member.facts?)));
-            by_id.collect::<Option<BTreeMap<_, _>>>().ok_or(OLD_TARGET)
+            by_id.collect::<Option<BTreeMap<_, _>>>().ok_or(NO_SETTINGS)
         };
         let sum = |facts: &BTreeMap<u64, MemberFacts>, count: fn(&MemberFacts) -> u64| {
             facts.values().map(count).sum::<u64>()
@@ -306,9 +306,6 @@ impl Migration {
             let samples: Vec<_> = samples.try_collect().await.map_err(failure)?;
             let members =
                 inspect(&self.target, InspectRequest { list_forwarded_leases: true, ..no_lists() }).await;
-            if members.iter().any(|member| member.facts.is_none()) {
-                return Ok(Err(OLD_TARGET));
-            }
             let (mut forwarded, time) = (BTreeMap::new(), now());
             for lease in members.iter().flat_map(|member| &member.forwarded_leases) {
                 let last = Forwarded { at: time - lease.age_millis as i64, is_renewed: lease.is_renewed };

@@ -19,8 +19,8 @@ use crate::source::failure;
 use crate::state::{SwitchState, refused};
 use crate::{Migration, direct};
 
-pub(super) const OLD_TARGET: &str =
-    "the target runs Kvorum 0.3 or older, which does not report its settings; upgrade it";
+pub(super) const NO_SETTINGS: &str =
+    "the target does not report its settings; --endpoints must name the members of the Kvorum standby";
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Members serve before DNS has their addresses, and Kubernetes caches a missing or old record for 30 s.
 const DNS_TIMEOUT: Duration = Duration::from_secs(35);
@@ -82,7 +82,7 @@ impl Target {
             };
             members.push((
                 endpoint.to_owned(),
-                facts.ok_or_else(|| refused(format!("{endpoint}: {OLD_TARGET}")))?,
+                facts.ok_or_else(|| refused(format!("{endpoint}: {NO_SETTINGS}")))?,
             ));
         }
         Ok(Target { members, has_all_voters: direct::generations(&responded).is_some() })

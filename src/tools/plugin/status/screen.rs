@@ -163,7 +163,7 @@ fn drills(drills: &[Drill], now: Timestamp) -> Option<String> {
 /// Lists the newest periods that cannot be restored by time.
 fn gaps(window: &RecoverableWindow) -> Option<String> {
     if window.gaps.is_empty() {
-        return window.history.is_none().then(|| "unknown (Kvorum 0.2 does not record them)".to_owned());
+        return None;
     }
     let newest = window.gaps.iter().rev().take(GAPS_SHOWN).map(|gap| {
         let (start, end) = (gap.start_time.0, gap.end_time.0);
@@ -379,7 +379,6 @@ No action needed.";
             gaps(&serde_yaml::from_str(&window).unwrap())
         };
         assert_eq!(describe("history: a"), None);
-        assert!(describe("").unwrap().starts_with("unknown"));
         let gap = "{startTime: '2026-03-01T09:00:00Z', endTime: '2026-03-01T09:00:40Z', startRevision: 3, endRevision: 7}";
         assert_eq!(
             describe(&format!("history: a, gaps: [{gap}]")).unwrap(),

@@ -45,7 +45,7 @@ impl From<Error> for LoadError {
             (Some(ReasonCode::StandbySealed), _) => Self::Sealed,
             (_, ErrorKind::Compacted) => Self::Compacted(text),
             (_, ErrorKind::Unimplemented) => {
-                Self::Refused("it has no standby service; --endpoints must name Kvorum 0.2 or later".into())
+                Self::Refused("it has no standby service; --endpoints must name Kvorum members".into())
             }
             (_, ErrorKind::WrongPassword) => Self::Denied(format!(
                 "{text}; if the password has changed at the source, a standby needs the old password until \

@@ -210,21 +210,18 @@ fn a_manifest_that_never_changes_is_never_refused() {
     }
 }
 
-/// Kvorum 0.6 refuses a cluster as long as one of its volumes records a default.
 #[test]
-fn an_explicit_section_clears_the_default_from_every_volume() {
+fn an_explicit_section_replaces_the_default_and_restarts_no_member() {
     let mut world = World::new(3);
     (world.feature_level, world.spec.bootstrap.plaintext) = (FeatureLevel(1), false);
     world.settle();
-    world.spec.replicas = 1;
-    world.settle();
-    let beyond_spec = |world: &World| {
-        world.volumes.values().filter(|volume| volume.annotations.protections.is_beyond_spec()).count()
+    let with_default = |world: &World| {
+        world.volumes.values().filter(|volume| volume.annotations.protections.default_tls.is_some()).count()
     };
-    assert_eq!(beyond_spec(&world), 3);
+    assert_eq!(with_default(&world), 3);
     world.spec.tls = Some(Default::default());
     let steps = world.settle();
-    assert_eq!(beyond_spec(&world), 0);
+    assert_eq!(with_default(&world), 0);
     assert!(!steps.iter().any(|step| step.starts_with("stop")), "{steps:?}");
 }
 

@@ -77,7 +77,7 @@ impl Kubernetes {
         };
         match self.server.api::<ResourceQuota>(Some(&self.namespace)).list(&ListParams::default()).await {
             Ok(quotas) => Ok(quotas.iter().find_map(|quota| shortage(quota, &replacement))),
-            // The role of Kvorum 0.3 lacks this permission.
+            // A hand-written role may lack this permission.
             Err(kube::Error::Api(status)) if status.code == 403 => Ok(None),
             Err(error) => Err(failed("list ResourceQuotas", error)),
         }
