@@ -36,9 +36,11 @@ test-install: ## run README's commands on an empty Kubernetes, or other CASES of
 	done
 
 test-kube: export KVORUM_KUBE_NETWORK = $(filter ipv6 policies,$(SCENARIOS))
+test-kube: export KVORUM_MUTATED_OPERATOR = $(abspath $(CARGO_TARGET_DIR))/operator-mutations/kvorum-operator.tar
 test-kube: ## run the Kubernetes scenarios, or some with SCENARIOS="name ..." (needs root)
 	$(prepare-kube)
 	$(if $(filter upgrade sequences,$(SCENARIOS)),tests/tools/install.sh kvorum-$(LAST_RELEASE))
+	$(if $(filter sequences,$(SCENARIOS)),tests/kube/sequences/mutations.sh $(dir $(KVORUM_MUTATED_OPERATOR)) $(BIN))
 	$(foreach tool,$(filter flux policies,$(SCENARIOS)),tests/tools/install.sh $(tool);)
 	KVORUM_IMAGES=$(TEST_IMAGES) cargo test $(BUILD) --test kube -- $(SCENARIOS)
 

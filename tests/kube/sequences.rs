@@ -7,7 +7,7 @@
 //! |---|---|
 //! | `KVORUM_SEED` | A number replaces the fixed seed, and `new` draws one |
 //! | `KVORUM_SEQUENCE_LENGTH` | The number of actions that each sequence takes under the current operator |
-//! | `KVORUM_SEQUENCE` | Runs only the sequence with this number |
+//! | `KVORUM_SEQUENCE` | Runs only the sequence with this number. 0 runs only the known faults |
 //!
 //! To add an action, declare it in `action.rs`, give it its precondition and effect in `model.rs`, its weight and its
 //! case in `plan.rs`, and its command in `runner.rs`. The compiler asks for all but the weight and the entry in `CASES`.
@@ -28,6 +28,7 @@ mod shell;
 mod stranger;
 
 use std::collections::BTreeSet;
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
@@ -41,7 +42,7 @@ use self::plan::{Case, PHASES, Sequence, Step};
 use self::runner::Runner;
 use self::shell::Environment;
 use crate::bench::{Bench, SYSTEM};
-use crate::install::export_old;
+use crate::install::{export_old, install_chart};
 use crate::object_store::ObjectStore;
 use crate::operators::holder;
 use crate::restores::block_on;
@@ -49,6 +50,8 @@ use crate::restores::block_on;
 const SEED: u64 = 1;
 /// A run of at least this length must exercise every [`Case`].
 const LENGTH: usize = 10;
+/// The value of `KVORUM_SEQUENCE` that selects the known faults.
+const ONLY_KNOWN_FAULTS: usize = 0;
 
 /// For one wait. The sequences share the machine.
 const TIMEOUT: Duration = Duration::from_secs(300);
@@ -61,19 +64,24 @@ pub(crate) fn run(bench: &'static Bench) -> Result<()> {
     let mut sequences = plan::draw(seed, length);
     let count = sequences.len();
     sequences.retain(|sequence| only.is_none_or(|only| only == sequence.number));
-    ensure!(!sequences.is_empty(), "KVORUM_SEQUENCE is {}: use 1 to {count}", only.unwrap_or_default());
+    ensure!(only <= Some(count), "KVORUM_SEQUENCE is {}: use 0 to {count}", only.unwrap_or_default());
     let replay = format!("KVORUM_SEED={seed} KVORUM_SEQUENCE_LENGTH={length}");
     bench.say(&replay);
 
     let environment = Environment::new(bench, export_old(bench)?)?;
     let store = block_on(ObjectStore::start())?;
     let run = Run { environment: &environment, store: &store, replay };
-    let known_faults = if only.is_some() { &[][..] } else { &KNOWN_FAULTS };
-    let exercised = run.play(&sequences, known_faults).with_context(|| run.replay.clone())?;
+    if only == Some(ONLY_KNOWN_FAULTS) {
+        return run.reproduce_known_faults();
+    }
+    let exercised = run.play(&sequences).with_context(|| run.replay.clone())?;
     let missing = plan::missing_cases(&exercised);
     if !missing.is_empty() {
         ensure!(length < LENGTH || only.is_some(), "{} has never exercised {missing:?}", run.replay);
         bench.say(format!("this partial run has not exercised {missing:?}"));
+    }
+    if only.is_none() {
+        run.reproduce_known_faults()?;
     }
     Ok(())
 }
@@ -92,7 +100,7 @@ struct Run<'a> {
 
 impl Run<'_> {
     /// Returns the cases that have passed. A sequence ends at its first failure, and the others go on.
-    fn play(&self, sequences: &[Sequence], known_faults: &[KnownFault]) -> Result<BTreeSet<Case>> {
+    fn play(&self, sequences: &[Sequence]) -> Result<BTreeSet<Case>> {
         let start = |sequence: &Sequence| {
             Runner::new(
                 self.environment,
@@ -106,7 +114,7 @@ impl Run<'_> {
         let mut exercised = BTreeSet::new();
         let mut failures = Vec::new();
         for (phase, operator) in PHASES.into_iter().enumerate() {
-            self.install(operator)?;
+            self.install(&format!("{operator:?}"), &change_operator(self.environment, operator))?;
             running = in_parallel(running, &mut failures, |(sequence, mut runner)| {
                 self.take_all(&mut runner, &sequence.phases[phase]).map_err(|error| {
                     let variables = format!("{} KVORUM_SEQUENCE={}", self.replay, sequence.number);
@@ -117,23 +125,45 @@ impl Run<'_> {
             });
             let steps = running.iter().flat_map(|(sequence, _)| &sequence.phases[phase]);
             exercised.extend(steps.flat_map(|step| &step.cases));
-            // Once under the old operator, and once under the current one.
-            if !PHASES[..phase].contains(&operator) && operator != Operator::RolledBack {
-                in_parallel(known_faults, &mut failures, |fault| self.reproduce(fault, operator));
-            }
         }
         in_parallel(running, &mut failures, |(_, runner)| runner.clean_up());
         ensure!(failures.is_empty(), "{} sequences have failed\n\n{}", failures.len(), failures.join("\n\n"));
         Ok(exercised)
     }
 
-    fn install(&self, operator: Operator) -> Result<()> {
+    /// Runs the known faults under this operator, and then under the mutated one, which stays installed.
+    fn reproduce_known_faults(&self) -> Result<()> {
+        let bench = self.environment.bench;
+        let mut failures = Vec::new();
+        install_chart(bench, &bench.chart("kvorum-operator"))?;
+        in_parallel(&KNOWN_FAULTS, &mut failures, |fault| self.reproduce(fault, false));
+
+        let image = std::env::var("KVORUM_MUTATED_OPERATOR").context(
+            "KVORUM_MUTATED_OPERATOR must name the image that tests/kube/sequences/mutations.sh builds",
+        )?;
+        bench.run(Command::new(bench.path("tests/kube/images.sh")).arg(image))?;
+        // The admission policies would reject an omission before the operator sees it.
+        let values = "--set image.tag=mutated,updateProtection.enabled=false";
+        self.install(
+            "Mutated",
+            &format!("{} {values}", change_operator(self.environment, Operator::Current)),
+        )?;
+        in_parallel(&KNOWN_FAULTS, &mut failures, |fault| self.reproduce(fault, true));
+        ensure!(
+            failures.is_empty(),
+            "{}\nRepeat it:\n  KVORUM_SEQUENCE={ONLY_KNOWN_FAULTS} make test-long PART=kube-sequences",
+            failures.join("\n\n")
+        );
+        Ok(())
+    }
+
+    fn install(&self, operator: &str, command: &str) -> Result<()> {
         let bench = self.environment.bench;
         let old_holder = holder(bench).unwrap_or_default();
-        if let Err(error) = self.environment.execute(&change_operator(self.environment, operator))? {
-            bail!("cannot install the operator {operator:?}: {error}");
+        if let Err(error) = self.environment.execute(command)? {
+            bail!("cannot install the operator {operator}: {error}");
         }
-        bench.wait(&format!("the operator {operator:?} holds the Lease"), TIMEOUT, || {
+        bench.wait(&format!("the operator {operator} holds the Lease"), TIMEOUT, || {
             let holder = holder(bench)?;
             Ok(!holder.is_empty() && holder != old_holder)
         })
@@ -147,18 +177,17 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Requires that the old operator breaks the fault's invariant, and that the current one breaks none.
-    fn reproduce(&self, fault: &KnownFault, operator: Operator) -> Result<()> {
-        let is_old = operator == Operator::Old;
-        let name = format!("{}-{}", fault.name, if is_old { "old" } else { "current" });
+    /// Requires that the mutated operator breaks the fault's invariant, and that the current one breaks none.
+    fn reproduce(&self, fault: &KnownFault, is_mutated: bool) -> Result<()> {
+        let name = format!("{}-{}", fault.name, if is_mutated { "mutated" } else { "current" });
         let steps = plan::script(fault.setup, fault.actions).context("the model rejects an action")?;
-        let mut runner = Runner::new(self.environment, self.store, name.clone(), fault.setup, is_old);
+        let mut runner = Runner::new(self.environment, self.store, name.clone(), fault.setup, false);
         let (before, last) = steps.split_at(steps.len() - 1);
         let result =
             self.take_all(&mut runner, before).and_then(|()| match self.take_all(&mut runner, last) {
-                Ok(()) if is_old => bail!("the checks have missed the fault of the old operator"),
+                Ok(()) if is_mutated => bail!("the checks have missed the fault of the mutated operator"),
                 Err(error)
-                    if is_old
+                    if is_mutated
                         && error
                             .downcast_ref()
                             .is_some_and(|found: &Violation| found.invariant == fault.invariant) =>

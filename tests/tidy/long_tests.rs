@@ -251,16 +251,33 @@ fn tests_locate_programs_in_one_place() {
     assert!(paths.is_empty(), "use kvorum_testkit::programs::program in {paths:?}");
 }
 
-/// Without this, a change to the mutated lines would break `make test-long` unnoticed.
+/// Returns the patches in `directory`. Without this check, a change to the mutated lines would break a long test unnoticed.
+fn applicable_mutations(directory: &str) -> Vec<std::path::PathBuf> {
+    let entries = std::fs::read_dir(root().join(directory)).expect("the directory exists");
+    let paths: Vec<_> = entries.map(|entry| entry.expect("the directory is readable").path()).collect();
+    for path in &paths {
+        let mut git = Command::new("git");
+        let status = git.args(["apply", "--check"]).arg(path).current_dir(root()).status().expect("git runs");
+        assert!(status.success(), "{} no longer applies; update it to the current code", path.display());
+    }
+    paths
+}
+
+#[test]
+fn every_operator_mutation_applies_and_has_a_known_fault() {
+    let faults = read("tests/kube/sequences/known_faults.rs");
+    let paths = applicable_mutations("tests/kube/sequences/mutations");
+    assert_eq!(paths.len(), faults.matches("name: \"").count());
+    for path in paths {
+        let name = path.file_stem().unwrap_or_default().to_string_lossy();
+        assert!(faults.contains(&format!("name: \"{name}\"")), "known_faults.rs has no sequence for {name}");
+    }
+}
+
 #[test]
 fn every_simulation_mutation_applies_and_is_documented() {
     let page = read("docs/develop/simulation.md");
-    for entry in std::fs::read_dir(root().join("tests/simulation/mutations")).expect("the directory exists") {
-        let path = entry.expect("the directory is readable").path();
-        let mut git = Command::new("git");
-        let status =
-            git.args(["apply", "--check"]).arg(&path).current_dir(root()).status().expect("git runs");
-        assert!(status.success(), "{} no longer applies; update it to the current code", path.display());
+    for path in applicable_mutations("tests/simulation/mutations") {
         let name = path.file_stem().unwrap_or_default().to_string_lossy();
         assert!(page.contains(&format!("| `{name}` |")), "docs/develop/simulation.md has no row for {name}");
     }

@@ -1,4 +1,6 @@
-//! Sequences that break an invariant under Kvorum 0.6. They show that the checks find such faults.
+//! Sequences that break an invariant under a mutated operator. They show that the checks find such faults.
+//!
+//! Each fault has a patch of its name in `mutations/`, and `mutations.sh` builds one operator with all of them.
 
 use super::action::{Action, Intent, Manifest, Section, Setup, Tool};
 use super::invariant::Invariant;

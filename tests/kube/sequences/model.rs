@@ -81,9 +81,6 @@ pub(super) struct Volumes {
     pub(super) protections: Protections,
     /// The fixed point that the volumes were created from.
     origin: Option<Write>,
-    /// The old operator neither writes nor keeps the records of `origin`, `auth` and `networkPolicy`.
-    records_origin: bool,
-    records_protections: bool,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -219,7 +216,6 @@ impl Model {
             Action::DeleteResource { foreground } => {
                 only_if(self.has_resource() && (!foreground || self.setup.tool == Tool::Kubectl))?;
                 next.delete_resource();
-                expected.replaces_credentials = self.operator != Operator::Current;
             }
             Action::DeleteNamespace => {
                 only_if(self.has_volumes() && self.operator == Operator::Current)?;
@@ -239,7 +235,7 @@ impl Model {
             }
             Action::RestoreExport(target) => next.restore_export(target, &mut expected)?,
             Action::ChangeOperator(operator) => {
-                next.change_operator(operator);
+                (next.operator, next.since_export) = (operator, None);
                 expected.keeps_pods = self.operator == Operator::Old;
             }
         }
@@ -309,14 +305,6 @@ impl Model {
         Some(())
     }
 
-    fn change_operator(&mut self, operator: Operator) {
-        (self.operator, self.since_export) = (operator, None);
-        if let Some(volumes) = &mut self.volumes {
-            volumes.records_origin = false;
-            volumes.records_protections = operator == Operator::Current && self.created_with.is_some();
-        }
-    }
-
     /// Returns the data at `point`. A backup brings its users back, so only `spec.auth` lets the application in again.
     fn restore(&self, point: Write, manifest: &Manifest) -> Option<BTreeSet<Write>> {
         only_if(manifest.auth == Section::Set || !self.store.has_auth)?;
@@ -326,15 +314,13 @@ impl Model {
     fn apply(&mut self, manifest: Manifest, intent: Intent, expected: &mut Expectation) -> Option<()> {
         only_if(self.setup.has_backups || manifest.source == Source::Omitted)?;
         let corrected = match self.operator {
-            Operator::Old => self.apply_under_old(manifest, expected)?,
             Operator::RolledBack => {
                 only_if(self.has_volumes() && manifest == Manifest { hibernate: false, ..self.manifest })?;
-                expected.replaces_credentials = !self.has_resource();
                 manifest
             }
-            Operator::Current if self.has_resource() => self.update(manifest, intent, expected)?,
-            Operator::Current if self.has_volumes() => self.adopt(manifest, intent, expected)?,
-            Operator::Current => self.create(manifest, intent, expected)?,
+            _ if self.has_resource() => self.update(manifest, intent, expected)?,
+            _ if self.has_volumes() => self.adopt(manifest, intent, expected)?,
+            _ => self.create(manifest, intent, expected)?,
         };
         expected.corrected = Some(corrected).filter(|corrected| *corrected != manifest);
         self.manifest = corrected;
@@ -344,24 +330,6 @@ impl Model {
             self.revisions.push(corrected);
         }
         Some(())
-    }
-
-    /// The old operator has no `spec.disable`, and takes an omission for it.
-    fn apply_under_old(&mut self, manifest: Manifest, expected: &mut Expectation) -> Option<Manifest> {
-        let disables = manifest.sections().iter().any(|(_, section)| *section == Section::Disabled);
-        only_if(!disables && manifest.source == Source::Omitted)?;
-        let protections = Protections::NONE.apply(&manifest);
-        let data = self.volumes.take().map(|volumes| volumes.data).unwrap_or_default();
-        self.volumes = Some(Volumes {
-            data,
-            protections,
-            origin: None,
-            records_origin: false,
-            records_protections: false,
-        });
-        // It also opens a cluster for a while if one edit exchanges `tls` and `auth`.
-        expected.may_open = true;
-        Some(manifest)
     }
 
     fn create(&mut self, manifest: Manifest, intent: Intent, expected: &mut Expectation) -> Option<Manifest> {
@@ -383,8 +351,7 @@ impl Model {
         };
         let data = point.map_or(Some(BTreeSet::new()), |point| self.restore(point, &manifest))?;
         let protections = Protections::of_new_cluster(&manifest);
-        self.volumes =
-            Some(Volumes { data, protections, origin, records_origin: true, records_protections: true });
+        self.volumes = Some(Volumes { data, protections, origin });
         expected.may_open |= protections.is_open();
         expected.replaces_credentials = true;
         Some(manifest)
@@ -414,7 +381,7 @@ impl Model {
             Source::Point(point) if volumes.origin != Some(point) => point,
             _ => return self.protect(manifest, intent, Refusal::OmissionHeld, expected),
         };
-        only_if(volumes.origin.is_some() && volumes.records_origin)?;
+        only_if(volumes.origin.is_some())?;
         only_if(manifest == Manifest { source: manifest.source, hibernate: false, ..self.manifest })?;
         match intent {
             Intent::Keep => {
@@ -448,13 +415,7 @@ impl Model {
         };
         let corrected = before.fill_omissions(&manifest, section);
         if corrected != manifest {
-            if volumes.records_protections || corrected.tls != manifest.tls {
-                expected.require(refusal, answer);
-            } else {
-                // Without a record, the operator may find nothing to refuse. The cluster must stay closed anyway.
-                expected.permit(refusal, answer);
-            }
-            only_if(volumes.records_protections || intent == Intent::Keep)?;
+            expected.require(refusal, answer);
             if intent == Intent::GiveUp && refusal == Refusal::OmissionRejected {
                 // The manifest can replace the patched `spec.disable` before the operator has seen it.
                 expected.permit(Refusal::OmissionHeld, answer);
@@ -464,7 +425,6 @@ impl Model {
         }
         expected.may_open |= before.apply(&manifest).is_open();
         volumes.protections = before.apply(&corrected);
-        volumes.records_protections = true;
         Some(corrected)
     }
 }

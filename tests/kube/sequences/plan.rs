@@ -241,7 +241,8 @@ fn draw_manifest(random: &mut StdRng, model: &Model) -> Option<Manifest> {
 }
 
 fn cases(before: &Model, action: &Action, expected: &Expectation) -> Vec<Case> {
-    let required = expected.refusals.iter().filter(|refusal| refusal.is_required);
+    let is_current = before.operator == Operator::Current;
+    let required = expected.refusals.iter().filter(|refusal| refusal.is_required && is_current);
     let mut cases: Vec<_> = required.map(|refusal| Case::Refusal(refusal.refusal, refusal.answer)).collect();
     let is_rejected = before.has_resource() && !cases.is_empty();
     cases.extend(match *action {
@@ -249,7 +250,7 @@ fn cases(before: &Model, action: &Action, expected: &Expectation) -> Vec<Case> {
         Action::ChangeOperator(_) if expected.goal == Goal::Serving => {
             expected.volumes.as_ref().map(|volumes| Case::RollBackOperator(volumes.protections.tls))
         }
-        _ if before.operator != Operator::Current => None,
+        _ if !is_current => None,
         Action::Apply { force: true, .. } if is_rejected => Some(Case::RejectedForcedApply),
         Action::Apply { .. } if before.has_resource() => {
             Some(if before.setup.tool == Tool::Kubectl { Case::Apply } else { Case::HelmUpgrade })
