@@ -2,8 +2,8 @@
 # Records what a release's operator stores in Kubernetes: create-objects.sh RELEASE COMMIT
 # It needs the empty test Kubernetes of `make kube-up`, and leaves it empty.
 #
-#   objects.json   a hibernated cluster, its backup and its schedule, with their Secrets and PVCs
-#   volumes/NAME   the files of each PVC. The cluster and its backup hold the key `release`
+#   objects.json   the hibernated cluster `db`, its backup, its schedule and its copy `staging`, with their Secrets and PVCs
+#   volumes/NAME   the files of each PVC. The clusters and the backup hold the key `release`
 source "$(dirname "$0")/lib.sh"
 
 commit=${2:?name the commit of the release}
@@ -65,8 +65,16 @@ kube apply -f - <<END
 END
 kube wait kvorumbackup/manual --for=jsonpath='{.status.phase}'=Succeeded --timeout=1m
 
-kube patch kvc db --type=merge -p '{"spec": {"hibernate": true}}'
-kube wait kvc/db --for=jsonpath='{.status.phase}'=Hibernated --timeout=3m
+# Its PVC records the default TLS and the restore point.
+kube apply -f - <<END
+---
+{apiVersion: kvorum.dev/v1alpha1, kind: KvorumCluster, metadata: {name: staging},
+ spec: {replicas: 1, auth: {}, bootstrap: {restore: {backup: {name: manual}, role: Copy}}}}
+END
+kube wait kvc/staging --for=condition=Ready --timeout=3m
+
+for cluster in db staging; do kube patch kvc $cluster --type=merge -p '{"spec": {"hibernate": true}}'; done
+kube wait kvc --all --for=jsonpath='{.status.phase}'=Hibernated --timeout=3m
 kube wait pods --all --for=delete --timeout=3m
 # Owners come first.
 kube get "kvorumclusters,kvorumbackupschedules,kvorumbackups,persistentvolumeclaims,secrets" -o json | jq .items >objects.json

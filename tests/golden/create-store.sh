@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Records the backup stores that a release writes: create-store.sh RELEASE, for example 0.6.
+# Records the backup stores that a release writes: create-store.sh RELEASE, for example 0.7.
 # Run it once per release. tests/ctl/backup/golden.rs checks that later releases read the archive.
 #
 # Revision N of each cluster puts the key kN, and the value names the cluster.
@@ -8,14 +8,14 @@ source "$(dirname "$0")/lib.sh"
 client=http://127.0.0.1:19379 peer=http://127.0.0.1:19380
 export ETCDCTL_ENDPOINTS=$client
 
-# Replaces the cluster with an empty one that has the same ID.
+# recreate NAME [FLAG...]: replaces the cluster with an empty one that has the same ID.
 recreate() {
   jobs -p | xargs -r kill
   wait
   rm -rf data
   "kvorum-$release" --name m0 --data-dir data --log-level error \
     --listen-client-urls $client --advertise-client-urls $client \
-    --listen-peer-urls $peer --initial-advertise-peer-urls $peer --initial-cluster m0=$peer &
+    --listen-peer-urls $peer --initial-advertise-peer-urls $peer --initial-cluster m0=$peer "${@:2}" &
   get $client/readyz
   cluster=$1 revision=1
 }
@@ -102,4 +102,24 @@ write_until 4
 stop_archiver
 chattr -i write-once/archive/*/chain.json
 
-pack "store-$release" single recreated time-* encrypted golden.key digest.key write-once
+# fork STORE [FLAG...]: saves the backup `source`, restores it with the flags, and saves the new cluster as `restored`.
+fork() {
+  export ETCDCTL_STORE=file://$work/roles/$1
+  recreate source
+  write_until 3
+  ctl backup save --schedule nightly --name source
+  recreate restored --kvorum-standby --initial-cluster-token restored
+  ctl backup restore "${@:2}"
+  ctl put restored yes
+  ctl backup save --schedule nightly --name restored
+}
+
+# One store for each way in which a restored cluster gets a role, and one in which it has none.
+fork replacement --replace
+fork copy --copy
+KVORUM_OWNER=prod/db KVORUM_SUCCEEDS=prod/db fork inferred
+fork open
+fork declared --copy
+ctl backup declare "$(jq -r .history roles/declared/backups/restored/manifest.json)" --replace
+
+pack "store-$release" single recreated time-* encrypted golden.key digest.key write-once roles

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Records the data that a release writes: create.sh RELEASE, for example 0.6.
+# Records the data that a release writes: create.sh RELEASE, for example 0.7.
 # Run it once per release. tests/it/golden.rs checks that later releases read the archive.
 source "$(dirname "$0")/lib.sh"
 

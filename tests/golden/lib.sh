@@ -2,7 +2,7 @@
 # shellcheck shell=bash
 set -euo pipefail
 
-release=${1:?name a release, such as 0.6}
+release=${1:?name a release, such as 0.7}
 golden=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 PATH=${KVORUM_TOOLS_BIN:-$HOME/.cache/kvorum-tools/bin}:$PATH
 work=$(mktemp -d)

@@ -126,6 +126,11 @@ fn data_of_0_6_opens_with_its_leases_and_users() {
 }
 
 #[test]
+fn data_of_0_7_opens_with_its_leases_and_users() {
+    assert_opens_with_leases_and_users("0.7");
+}
+
+#[test]
 fn data_of_0_5_keeps_its_tenants_and_times_and_stays_readable_for_0_5() {
     assert_keeps_tenants_and_times("0.5");
 }
@@ -133,6 +138,11 @@ fn data_of_0_5_keeps_its_tenants_and_times_and_stays_readable_for_0_5() {
 #[test]
 fn data_of_0_6_keeps_its_tenants_and_times_and_stays_readable_for_0_5() {
     assert_keeps_tenants_and_times("0.6");
+}
+
+#[test]
+fn data_of_0_7_keeps_its_tenants_and_times_and_stays_readable_for_0_5() {
+    assert_keeps_tenants_and_times("0.7");
 }
 
 fn assert_keeps_tenants_and_times(release: &str) {
@@ -161,6 +171,11 @@ fn an_undo_of_0_5_completes_from_its_rescue_file() {
 #[test]
 fn an_undo_of_0_6_completes_from_its_rescue_file() {
     assert_undo_completes("0.6");
+}
+
+#[test]
+fn an_undo_of_0_7_completes_from_its_rescue_file() {
+    assert_undo_completes("0.7");
 }
 
 fn assert_undo_completes(release: &str) {

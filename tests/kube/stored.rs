@@ -8,6 +8,7 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
+use crate::auth::root_login;
 use crate::backups::{BACKUP, Resource, SCHEDULE, as_root};
 use crate::bench::{Bench, OF_OPERATOR};
 use crate::cluster::Cluster;
@@ -15,7 +16,7 @@ use crate::copies::copy_to_free_volume;
 use crate::operators;
 use crate::scenes::{STEP, text};
 
-const RELEASES: [&str; 6] = ["0.1", "0.2", "0.3", "0.4", "0.5", "0.6"];
+const RELEASES: [&str; 7] = ["0.1", "0.2", "0.3", "0.4", "0.5", "0.6", "0.7"];
 
 /// Each hibernated cluster wakes on this release with its data, its identity and its credentials.
 pub(crate) fn objects(bench: &'static Bench) -> Result<()> {
@@ -39,24 +40,46 @@ fn wake(bench: &'static Bench, release: &str) -> Result<()> {
     load(bench, &stored, &golden.path().join("volumes"))?;
     operators::scale(bench, 1)?;
 
-    let db = Cluster { bench, name: "db" };
-    db.patch(&format!("{{image: 'kvorum:{}'}}", env!("CARGO_PKG_VERSION")))?;
-    db.patch("{hibernate: false}")?;
-    db.wait_ready(3)?;
-    let status = db.get()?["status"].take();
-    ensure!(
-        identity(&status) == identity(&stored[0]["status"]),
-        "the cluster or a member was replaced: {status}"
-    );
+    let db = wake_cluster(bench, "db", 3, &stored[0])?;
     let get = ["get", "release", "--print-value-only"];
     let value = if release == "0.1" { db.etcdctl(&get)? } else { as_root(&db, &get)? };
     ensure!(value.trim() == release, "the key has the value {value:?}");
+    if release >= "0.7" {
+        check_restored_copy(bench, release, &stored[1])?;
+    }
     if release != "0.1" {
         check_secrets(bench, &stored)?;
         check_backups(bench, &stored)?;
     }
     db.delete()?;
     bench.kubectl(&["delete", "secrets,persistentvolumeclaims", "--all", "--timeout=60s"]).map(drop)
+}
+
+fn wake_cluster(
+    bench: &'static Bench,
+    name: &'static str,
+    members: usize,
+    stored: &Value,
+) -> Result<Cluster> {
+    let db = Cluster { bench, name };
+    db.patch(&format!("{{image: 'kvorum:{}'}}", env!("CARGO_PKG_VERSION")))?;
+    db.patch("{hibernate: false}")?;
+    db.wait_ready(members)?;
+    let status = db.get()?["status"].take();
+    ensure!(
+        identity(&status) == identity(&stored["status"]),
+        "the cluster or a member was replaced: {status}"
+    );
+    Ok(db)
+}
+
+/// A restored cluster keeps its default TLS, and is not restored again.
+fn check_restored_copy(bench: &'static Bench, release: &str, stored: &Value) -> Result<()> {
+    let staging = wake_cluster(bench, "staging", 1, stored)?;
+    staging.check_default_tls("Peers")?;
+    let value = staging.etcdctl(&[&root_login(&staging)?, "get", "release", "--print-value-only"])?;
+    ensure!(value.trim() == release, "the copy's key has the value {value:?}");
+    staging.delete()
 }
 
 /// Creates the objects with their status. Owners come first, and their new UIDs replace the stored ones.
@@ -105,6 +128,10 @@ fn check_secrets(bench: &Bench, stored: &[Value]) -> Result<()> {
     let mut seen = BTreeSet::new();
     for secret in stored.iter().filter(|object| object["kind"] == "Secret") {
         let name = text(&secret["metadata"]["name"]);
+        // A cluster with the default TLS cannot have CAs that never expire.
+        if name.starts_with("staging-") {
+            continue;
+        }
         let now = bench.api.get("secrets", &name)?;
         for (key, value) in secret["data"].as_object().context("the Secret has no data")? {
             if let Some(kind) = LASTING.into_iter().find(|kind| key.ends_with(kind)) {

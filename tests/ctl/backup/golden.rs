@@ -56,9 +56,63 @@ fn a_store_of_0_6_lists_verifies_prunes_and_restores() {
 }
 
 #[test]
+fn a_store_of_0_7_lists_verifies_prunes_and_restores() {
+    assert_store_works("0.7");
+}
+
+#[test]
 fn a_write_once_archive_of_0_6_restores_with_its_tenant() {
+    assert_write_once_archive_works("0.6");
+}
+
+#[test]
+fn a_write_once_archive_of_0_7_restores_with_its_tenant() {
+    assert_write_once_archive_works("0.7");
+}
+
+#[test]
+fn the_roles_in_a_store_of_0_7_decide_what_is_restored() {
+    for (name, role, chosen) in [
+        ("replacement", Some("replacement"), Some("restored")),
+        ("copy", Some("copy"), Some("source")),
+        ("inferred", Some("replacement"), Some("restored")),
+        // Its backup says that it is a copy.
+        ("declared", Some("replacement"), Some("restored")),
+        ("open", None, None),
+    ] {
+        kvorum_test(LIMIT, async |ctx| {
+            let store = unpack(ctx, "0.7", &format!("roles/{name}")).await;
+            let listing = store.ok("list").await;
+            let [source, restored] = &listing["histories"].as_array().unwrap()[..] else {
+                panic!("{listing}")
+            };
+            assert_eq!((source["role"].as_str(), restored["role"].as_str()), (None, role), "{name}");
+            let Some(chosen) = chosen else {
+                assert_eq!(restored["mayBeCopyOf"], source["id"]);
+                store.fails("verify", Reason::AmbiguousHistory).await;
+                return;
+            };
+            let pairs = keys(&store.restore("restore").await.0, 0).await;
+            assert_eq!(pairs.len(), if chosen == "restored" { 3 } else { 2 }, "{name}");
+        });
+    }
+}
+
+#[test]
+fn a_backup_of_0_7_keeps_its_owner() {
+    for (target, role) in [("prod/db", Some("replacement")), ("test/db", None)] {
+        kvorum_test(LIMIT, async |ctx| {
+            let store = unpack(ctx, "0.7", "roles/inferred").await;
+            let (restored, _) = store.with_variable("KVORUM_SUCCEEDS", target).restore("restore").await;
+            store.at(&restored).ok("save --schedule=nightly").await;
+            assert_eq!(store.ok("list").await["histories"][2]["role"].as_str(), role, "{target}");
+        });
+    }
+}
+
+fn assert_write_once_archive_works(release: &str) {
     kvorum_test(LIMIT, async |ctx| {
-        let store = unpack(ctx, "0.6", "write-once").await;
+        let store = unpack(ctx, release, "write-once").await;
         assert_restores(&store, "restore", "locked", 4).await;
         let (restored, _) = store.restore("restore").await;
         let listed = restored.client().call(&TenantListRequest::default()).await.unwrap().tenants;
@@ -80,6 +134,11 @@ fn an_encrypted_store_of_0_5_restores_its_backup_and_its_archive() {
 #[test]
 fn an_encrypted_store_of_0_6_restores_its_backup_and_its_archive() {
     assert_encrypted_store_works("0.6");
+}
+
+#[test]
+fn an_encrypted_store_of_0_7_restores_its_backup_and_its_archive() {
+    assert_encrypted_store_works("0.7");
 }
 
 fn assert_encrypted_store_works(release: &str) {

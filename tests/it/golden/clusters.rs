@@ -118,4 +118,6 @@ recorded! {
     a_killed_cluster_of_0_6_opens_from_level_3: "0.6-level-3",
     // A new admission would need both other members, so the moved one must still know its old admission.
     a_killed_cluster_of_0_6_opens_with_a_moved_member: "0.6-moved",
+    a_killed_cluster_of_0_7_opens: "0.7",
+    a_killed_cluster_of_0_7_opens_with_a_moved_member: "0.7-moved",
 }

@@ -105,4 +105,5 @@ recorded! {
     an_unfinished_import_of_0_4_completes: "0.4",
     an_unfinished_import_of_0_5_completes: "0.5",
     an_unfinished_import_of_0_6_completes: "0.6",
+    an_unfinished_import_of_0_7_completes: "0.7",
 }

@@ -50,14 +50,25 @@ fn assert_keeps_annotations(claim: &Value, cluster: &Value, path: &str) {
 #[test]
 fn the_resources_and_pvc_annotations_of_each_release_decode_whole() {
     kvorum_test(LIMIT, async |ctx| {
-        for release in ["0.1", "0.2", "0.3", "0.4", "0.5", "0.6"] {
+        for release in ["0.1", "0.2", "0.3", "0.4", "0.5", "0.6", "0.7"] {
             let objects = read_json(&unpack(ctx, &format!("objects-{release}")).join("objects.json"));
             let of_kind = |kind: &str| -> Vec<&Value> {
                 objects.as_array().unwrap().iter().filter(|object| object["kind"] == kind).collect()
             };
-            let cluster = of_kind("KvorumCluster")[0];
-            assert_decodes_whole::<KvorumCluster>(cluster, &format!("{release} cluster"));
-            kvorum_planner::validate::document(&cluster.to_string(), None).unwrap();
+            let clusters = of_kind("KvorumCluster");
+            assert_eq!(clusters.len(), if release < "0.7" { 1 } else { 2 });
+            for cluster in clusters {
+                assert_decodes_whole::<KvorumCluster>(cluster, &format!("{release} cluster"));
+                kvorum_planner::validate::document(&cluster.to_string(), None).unwrap();
+                let mut claims = of_kind("PersistentVolumeClaim");
+                claims.retain(|claim| {
+                    claim["metadata"]["labels"]["kvorum.dev/cluster"] == cluster["metadata"]["name"]
+                });
+                assert_eq!(cluster["spec"]["replicas"], claims.len());
+                for claim in claims {
+                    assert_keeps_annotations(claim, cluster, &format!("{release} PVC"));
+                }
+            }
             if release != "0.1" {
                 assert_decodes_whole::<KvorumBackup>(
                     of_kind("KvorumBackup")[0],
@@ -66,12 +77,6 @@ fn the_resources_and_pvc_annotations_of_each_release_decode_whole() {
                 let schedule = of_kind("KvorumBackupSchedule")[0];
                 assert_decodes_whole::<KvorumBackupSchedule>(schedule, &format!("{release} schedule"));
             }
-            let mut claims = of_kind("PersistentVolumeClaim");
-            claims.retain(|claim| claim["metadata"]["name"] != "backups");
-            assert_eq!(claims.len(), 3);
-            claims
-                .iter()
-                .for_each(|claim| assert_keeps_annotations(claim, cluster, &format!("{release} PVC")));
         }
     });
 }
