@@ -1,6 +1,6 @@
 ##@ Benchmark
 
-# EARLIER=0.6 adds that release to a comparison with etcd.
+# EARLIER=0.7 adds that release to a comparison with etcd.
 COMPARED = --kvorum $(BIN)/kvorum --etcd $(TOOLS)/etcd$(if $(EARLIER), --earlier $(TOOLS)/kvorum-$(EARLIER)-optimized)
 COMPARED_TOOLS = --kvorumctl $(BIN)/kvorumctl --etcdctl $(TOOLS)/etcdctl --etcdutl $(TOOLS)/etcdutl \
   $(if $(EARLIER),--earlier-kvorumctl $(TOOLS)/kvorumctl-$(EARLIER)-optimized)
@@ -9,7 +9,7 @@ bench-programs: tools
 	$(PROGRAMS)
 	$(if $(EARLIER),tests/tools/install.sh kvorum-$(EARLIER)-optimized)
 
-bench: bench-programs ## benchmark the server against etcd and update docs/reference/benchmarks.md; EARLIER=0.6
+bench: bench-programs ## benchmark the server against etcd and update docs/reference/benchmarks.md; EARLIER=0.7
 	tests/tools/install.sh benchmark
 	$(BIN)/kvorum-bench versus-etcd $(COMPARED) \
 	  --benchmark-tool $(TOOLS)/etcd-benchmark --rounds 4 --seconds 600 $(or $(BENCH_FLAGS),--out docs/reference/benchmarks.md)

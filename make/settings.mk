@@ -52,7 +52,7 @@ export KVORUM_TOOLS_BIN := $(TOOLS)
 DIST    := $(CARGO_TARGET_DIR)/dist
 
 # The release that the upgrade tests start from. tests/tools has its build.
-LAST_RELEASE := 0.6
+LAST_RELEASE := 0.7
 
 # REPOSITORY=owner/name on GitHub sets the three addresses of a release.
 ifdef REPOSITORY

@@ -38,7 +38,7 @@ timings: tools ## benchmark elections, failovers and stops against their limits,
 test-differential: tools ## compare Kvorum with etcd 3.7.5 on random requests from a new seed
 	KVORUM_SEED=new KVORUM_DIFFERENTIAL_SECONDS=300 $(LONG_TESTS) --test differential
 
-soak: ## run all features together under random faults for 15 minutes; DURATION=seconds, SEED=n, UPGRADE=0.6
+soak: ## run all features together under random faults for 15 minutes; DURATION=seconds, SEED=n, UPGRADE=0.7
 	tests/tools/install.sh faults
 	$(if $(UPGRADE),tests/tools/install.sh kvorum-$(UPGRADE))
 	KVORUM_SEED=$(or $(SEED),new) KVORUM_SOAK_SECONDS=$(or $(DURATION),900) $(if $(UPGRADE),KVORUM_UPGRADE_FROM=$(UPGRADE)) \

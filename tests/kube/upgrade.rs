@@ -20,10 +20,10 @@ const NEW: &str = env!("CARGO_PKG_VERSION");
 /// How long to wait for a restart that must not happen.
 const SETTLE_TIME: Duration = Duration::from_secs(10);
 
-/// The last release, and the commit that `tests/tools/kvorum-0.6` builds.
-pub(crate) const OLD_RELEASE: &str = "0.6";
-pub(crate) const OLD_COMMIT: &str = "bb6e346";
-const OLD: &str = "0.6.0";
+/// The last release, and the commit that `tests/tools/kvorum-0.7` builds.
+pub(crate) const OLD_RELEASE: &str = "0.7";
+pub(crate) const OLD_COMMIT: &str = "59eaad6";
+const OLD: &str = "0.7.0";
 
 pub(crate) fn from_old_release(stage: &Stage) -> Result<()> {
     check_members(stage, OLD)?;
@@ -31,9 +31,9 @@ pub(crate) fn from_old_release(stage: &Stage) -> Result<()> {
     let before = identities(stage)?;
     stage.patch(r#"{"spec": {"pod": {"labels": {"team": "a"}}}}"#)?;
     stage.wait_ready(3)?;
-    let without_tls = WithoutTls::create_all(stage.bench)?;
+    let default_tls = DefaultTls::create_all(stage.bench)?;
     upgrade_operator(stage)?;
-    without_tls.into_iter().try_for_each(WithoutTls::check_and_delete)?;
+    default_tls.into_iter().try_for_each(DefaultTls::check_and_delete)?;
     for version in [NEW, OLD, NEW] {
         stage.bench.say(format!("updating the members to {version}"));
         roll_out(stage, version)?;
@@ -94,33 +94,42 @@ fn check_members(stage: &Stage, version: &str) -> Result<()> {
     Ok(())
 }
 
-/// A cluster of the old release without a `tls` section. The default TLS of new clusters must never reach it.
-struct WithoutTls {
+/// A cluster of the old release without a `tls` section. It must keep the default that it was created with.
+struct DefaultTls {
     db: Cluster,
-    spec: &'static str,
+    /// Its `status.defaultTls`.
+    default: &'static str,
     /// The UIDs of its Pods. Empty if the old operator has deleted the resource, and left only the volume.
     pods: BTreeMap<String, String>,
 }
 
-impl WithoutTls {
-    const OPEN: &str = "{replicas: 1}";
-    const AUTH: &str = "{replicas: 1, auth: {}}";
-
-    fn create_all(bench: &'static Bench) -> Result<[Self; 4]> {
+impl DefaultTls {
+    fn create_all(bench: &'static Bench) -> Result<[Self; 6]> {
         Ok([
-            Self::create(bench, "open", Self::OPEN)?,
-            Self::create(bench, "password", Self::AUTH)?,
-            Self::create(bench, "open-retained", Self::OPEN)?.keep_only_volume()?,
-            Self::create(bench, "password-retained", Self::AUTH)?.keep_only_volume()?,
+            Self::create(bench, "open", "Plaintext")?,
+            Self::create(bench, "password", "Peers")?,
+            Self::create(bench, "mutual", "Mutual")?,
+            Self::create(bench, "open-retained", "Plaintext")?.keep_only_volume()?,
+            Self::create(bench, "password-retained", "Peers")?.keep_only_volume()?,
+            Self::create(bench, "mutual-retained", "Mutual")?.keep_only_volume()?,
         ])
     }
 
-    fn create(bench: &'static Bench, name: &'static str, spec: &'static str) -> Result<Self> {
+    fn create(bench: &'static Bench, name: &'static str, default: &'static str) -> Result<Self> {
+        let spec = match default {
+            "Plaintext" => "{replicas: 1, bootstrap: {plaintext: true}}",
+            _ => Self::spec_to_adopt(default),
+        };
         let db = Cluster::create_exact(bench, name, spec)?;
         db.wait_ready(1)?;
-        let cluster = Self { pods: db.uids("pods")?, db, spec };
+        let cluster = Self { pods: db.uids("pods")?, db, default };
         cluster.etcdctl(&["put", "key", "saved"])?;
         Ok(cluster)
+    }
+
+    /// Only the volume shows whether a cluster without `auth` is open.
+    fn spec_to_adopt(default: &str) -> &'static str {
+        if default == "Peers" { "{replicas: 1, auth: {}}" } else { "{replicas: 1}" }
     }
 
     fn keep_only_volume(self) -> Result<Self> {
@@ -135,7 +144,7 @@ impl WithoutTls {
             ensure!(db.uids("pods")? == self.pods, "the operator upgrade restarted {}", db.name);
             db.delete_resource()?;
         }
-        db.bench.apply_exact_cluster(db.name, self.spec)?;
+        db.bench.apply_exact_cluster(db.name, Self::spec_to_adopt(self.default))?;
         self.check_unchanged()?;
         self.db.delete()
     }
@@ -143,22 +152,22 @@ impl WithoutTls {
     fn check_unchanged(&self) -> Result<()> {
         let db = &self.db;
         db.wait_ready(1)?;
-        db.check_default_tls("Plaintext")?;
+        db.check_default_tls(self.default)?;
         ensure!(self.etcdctl(&["get", "key"])?.contains("saved"), "{} has lost the key", db.name);
         let members = self.etcdctl(&["member", "list"])?;
-        ensure!(!members.contains("https:"), "{members}");
-        if self.spec == Self::AUTH {
+        ensure!(members.contains("https:") == (self.default != "Plaintext"), "{members}");
+        if self.default == "Peers" {
             ensure_fails(db.etcdctl(&["get", "key"]), "user name is empty")?;
         }
         Ok(())
     }
 
-    /// Logs in as root if the cluster has `auth`.
+    /// Uses the password or the certificate that the cluster requires.
     fn etcdctl(&self, arguments: &[&str]) -> Result<String> {
-        if self.spec == Self::AUTH {
-            return self.db.etcdctl(&[&[root_login(&self.db)?.as_str()], arguments].concat());
+        match self.default {
+            "Peers" => self.db.etcdctl(&[&[root_login(&self.db)?.as_str()], arguments].concat()),
+            _ => self.db.etcdctl_as_advertised(arguments),
         }
-        self.db.etcdctl(arguments)
     }
 }
 

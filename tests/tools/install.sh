@@ -28,7 +28,7 @@
 #   install.sh mdbook       mdbook
 #   install.sh browser      Chromium and its WebDriver (needs root if they, curl or jq are missing)
 #   install.sh faults       clientv3-writer and strace (needs root if strace is missing)
-#   install.sh availability both servers, Kvorum 0.6, CoreDNS and the network tools (needs root if one is missing)
+#   install.sh availability both servers, Kvorum 0.7, CoreDNS and the network tools (needs root if one is missing)
 #   install.sh switch       etcd 3.5, 3.6 and 3.7, the Kubernetes programs and switch-trial
 #   install.sh conformance  etcd 3.7, its test suites and Kubernetes' storage and API server tests
 #   install.sh examples     clients and linters for docs/examples (needs root if pip, a JDK, Maven or jq is missing)
@@ -43,8 +43,8 @@
 #   install.sh gitops       Argo CD, Velero, Flux's Helm and source controllers, and Redis (needs root if Redis, git or jq is missing)
 #   install.sh policies     kube-router (needs root if ipset is missing)
 #   install.sh go           Go, if this machine's is missing or too old
-#   install.sh kvorum-0.6   the programs of Kvorum 0.6, for the upgrade tests
-#   install.sh kvorum-0.6-optimized   the same with the release profile, for benchmarks
+#   install.sh kvorum-0.7   the programs of Kvorum 0.7, for the upgrade tests
+#   install.sh kvorum-0.7-optimized   the same with the release profile, for benchmarks
 #
 # KVORUM_KUBE_VERSION selects Kubernetes: 1.31 or 1.34 from conda-forge, or 1.38, which is compiled. The default is
 # 1.34, or 1.38 if this machine cannot get it. The tests use the version that was installed last.
@@ -62,7 +62,7 @@ main() {
   local wanted=${1:-all}
   case $wanted in
     etcd | kube | all | stores | helm | lint | faults | conformance | examples | clients | patroni) ;;
-    benchmark | perf | cert-manager | prometheus | go | kvorum-0.6 | kvorum-0.6-optimized | publish) ;;
+    benchmark | perf | cert-manager | prometheus | go | kvorum-0.7 | kvorum-0.7-optimized | publish) ;;
     test | test-slow | nextest | mdbook | browser | age | flux | gitops | policies | deny | old-helms | power-cuts | counts) ;;
     availability | kube-clients | switch | fleet | push | dist | convert | packages | qemu | kubeadm | dockerfile | envtest) ;;
     *) fail "unknown tool set '$wanted': the sets are listed at the top of $0" ;;
@@ -132,7 +132,7 @@ main() {
     faults) command -v strace >/dev/null || apt_install strace; install_parts clientv3-writer ;;
     availability)
       need_programs curl jq socat strace ip:iproute2 mkfs.ext4:e2fsprogs
-      install_parts clientv3-writer etcd coredns kvorum-0.6
+      install_parts clientv3-writer etcd coredns kvorum-0.7
       ;;
     conformance)
       need_programs curl ip:iproute2
@@ -155,7 +155,7 @@ main() {
       ;;
     go) need_go; echo "$(go env GOROOT)/bin"; return ;;
     lint) need_programs git; install_parts lint machete; install_go_program actionlint helm ;;
-    deny | old-helms | nextest | benchmark | cert-manager | prometheus | kvorum-0.6 | kvorum-0.6-optimized) install_parts "$wanted" ;;
+    deny | old-helms | nextest | benchmark | cert-manager | prometheus | kvorum-0.7 | kvorum-0.7-optimized) install_parts "$wanted" ;;
   esac
   echo "$cache/bin"
 }

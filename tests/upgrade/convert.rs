@@ -33,7 +33,7 @@ fn a_converted_cluster_runs_under_the_other_release() {
             }
             cluster.start().await;
             let term = cluster.leadership().await.term;
-            assert!(term > etcd_term || !is_current[0], "term {term} after etcd's {etcd_term}");
+            assert!(term > etcd_term, "term {term} after etcd's {etcd_term}");
             for (member, is_current) in cluster.members.iter_mut().zip(is_current) {
                 restart_with(member, release(!is_current)).await;
             }

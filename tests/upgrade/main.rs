@@ -12,8 +12,8 @@ use std::path::PathBuf;
 
 use kvorum_testkit::tools::{Server, tool};
 
-/// The last release, which `tests/tools/install.sh kvorum-0.6` builds.
-const OLD_RELEASE: &str = "0.6";
+/// The last release, which `tests/tools/install.sh kvorum-0.7` builds.
+const OLD_RELEASE: &str = "0.7";
 
 fn old_program(name: &str) -> PathBuf {
     tool(&format!("{name}-{OLD_RELEASE}"))

@@ -24,8 +24,6 @@ async fn wait_for_version(local: &LocalCluster, release: &str) {
 fn the_new_operator_takes_over_upgrades_and_rolls_back() {
     kvorum_test(Duration::from_secs(360), async |ctx| {
         let mut local = LocalCluster::new(ctx);
-        // The cluster must stay open because the old operator created it, and not because its spec says so.
-        local.is_plaintext = false;
         let (operator, old_server) = (local.launch.program.clone(), old_program("kvorum"));
         let spec = |fields: &str| format!("{{{STEADY}, {fields}}}");
         local.write(&spec("replicas: 2"));
@@ -34,6 +32,8 @@ fn the_new_operator_takes_over_upgrades_and_rolls_back() {
         let (load, processes) = (local.load(), local.processes());
 
         local.restart_operator(&operator, &old_server);
+        // The cluster must stay open because the old operator has recorded that, and not because its spec says so.
+        local.is_plaintext = false;
         local.apply(&spec("replicas: 3"), 3).await;
         wait_for_version(&local, OLD_RELEASE).await;
         assert!(processes.iter().all(|(name, pid)| local.processes()[name] == *pid), "a member restarted");

@@ -158,8 +158,8 @@ refusal_too_new() {
   create_cluster
   stop 3
   # jq 1.6 would round the members' IDs.
-  sed -i 's/"readableSince": "[^"]*"/"readableSince": "0.7"/' m3/member/identity.json
-  use_server kvorum-0.6
+  sed -i 's/"readableSince": "[^"]*"/"readableSince": "0.8"/' m3/member/identity.json
+  use_server kvorum-0.7
   start 3
   wait_until 30 grep -q DataTooNew m3.log
   use_server kvorum
@@ -169,7 +169,7 @@ refusal_too_new() {
 refusal_standby_without_its_flag() {
   local release
   use_members 1
-  for release in kvorum-0.6 kvorum; do
+  for release in kvorum-0.7 kvorum; do
     use_server "$release"
     start 1 --kvorum-standby
     ready 1
@@ -185,7 +185,7 @@ refusal_standby_without_its_flag() {
 
 # A moved member keeps its admission through an upgrade and a rollback, so it serves while another voter is down.
 refusal_admission_after_a_rollback() {
-  use_server kvorum-0.6
+  use_server kvorum-0.7
   create_cluster
   use_server kvorum
   restart_on 3 13
@@ -193,7 +193,7 @@ refusal_admission_after_a_rollback() {
   crash 1
   restart_on 3 13
   write 3
-  use_server kvorum-0.6
+  use_server kvorum-0.7
   restart_on 3 13
   write 3
   start 1

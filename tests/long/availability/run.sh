@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Does what administrators ordinarily do, to etcd and to Kvorum, and takes the way out of each refusal. It needs root.
 #
-#   run.sh PROGRAMS TOOLS [CASE...]   the directories of Kvorum's programs, and of etcd, CoreDNS and Kvorum 0.6
+#   run.sh PROGRAMS TOOLS [CASE...]   the directories of Kvorum's programs, and of etcd, CoreDNS and Kvorum 0.7
 #
 # Each case has its own namespaces, in which each host is on a private bridge. SERVERS and JOBS limit the run.
 set -euo pipefail
