@@ -99,7 +99,7 @@ impl PeerTooOld {
     /// The refusal and the way out, for the log and for `/kvorum/state`. The list of such peers follows it.
     pub const ADVICE: &str = "refusing peers whose release is too old. To go back, start this member with their \
         release. To upgrade, take a backup, because you cannot undo it, stop all members and start them all on this \
-        release (docs/operate/upgrade.md#upgrade-from-a-release-before-06)";
+        release (docs/operate/upgrade.md#upgrade-from-an-older-release)";
 }
 
 #[cfg(test)]
