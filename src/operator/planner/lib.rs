@@ -23,6 +23,7 @@ pub mod protection;
 pub mod validate;
 pub mod effective;
 pub mod refusal;
+pub mod rewrites;
 
 pub mod advice;
 pub mod reason;

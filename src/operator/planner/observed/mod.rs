@@ -92,6 +92,8 @@ pub struct Observed {
     pub nodes_error: Option<String>,
     /// The updates of owned resources that the platform rejected, each with its error.
     pub refused: BTreeMap<String, String>,
+    /// The updates that an admission policy rewrites, each with the fields and the fix. Only the report reads them.
+    pub rewritten: BTreeMap<String, String>,
     /// The value of the annotation [`crate::names::REPLACE`]. See [`Observed::member_to_replace`].
     pub replace_annotation: Option<String>,
     /// The value of the annotation [`crate::names::RESTART`].
@@ -191,6 +193,7 @@ impl Observed {
             nodes: Default::default(),
             nodes_error: Default::default(),
             refused: Default::default(),
+            rewritten: Default::default(),
             replace_annotation: Default::default(),
             registry: Default::default(),
             confirmed: Default::default(),

@@ -324,7 +324,7 @@ pub(super) fn pending_changes(effective: &EffectiveSpec, observed: &Observed) ->
     {
         changes.entry(("spec.replacement.onDrain", format!("\"{on_drain:?}\""), Some(why))).or_default();
     }
-    for (object, why) in &observed.refused {
+    for (object, why) in observed.refused.iter().chain(observed.rewritten.iter().take(REWRITTEN_MAX)) {
         changes
             .entry((object.as_str(), "\"the operator's desired state\"".to_owned(), Some(why.clone())))
             .or_default();
@@ -352,6 +352,9 @@ fn invalid_replace_request(observed: &Observed) -> Option<(&str, String)> {
     let members: Vec<_> = observed.pods().map(|(name, _)| name.to_string()).collect();
     Some((requested, format!("no such member; the members are {}", members.join(", "))))
 }
+
+/// A policy may rewrite more objects than the 64 entries of `status.pendingChanges` can name.
+const REWRITTEN_MAX: usize = 24;
 
 /// The schema's limit for `status.quarantined`.
 const QUARANTINED_MAX: usize = 64;

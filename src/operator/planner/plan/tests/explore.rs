@@ -21,7 +21,7 @@ use kvorum_api::{OnDrain, RecoveryPolicy, RetentionPolicy};
 use self::moves::{FaultClass, Span};
 use self::search::{Exploration, Paths};
 use super::exports::{Since, restored};
-use super::model::{Target, World};
+use super::model::{Kind, Target, World};
 use crate::reason::WaitingOn;
 use crate::step::Plan;
 
@@ -256,6 +256,13 @@ fn the_pieces_of_a_split_exploration_reach_the_states_of_the_whole() {
         let union = BTreeSet::from_iter(pieces.into_iter().flatten());
         assert_eq!(union.symmetric_difference(&whole).count(), 0, "{scope:?}, {max:?}");
     }
+}
+
+#[test]
+fn three_members_under_a_policy_that_rewrites_their_objects() {
+    let mut world = settled(3);
+    world.rewrite(&Kind::OWNED);
+    explore_from(world, Scope::Members, FAULT);
 }
 
 #[test]

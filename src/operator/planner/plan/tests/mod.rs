@@ -20,6 +20,7 @@ mod meddled;
 mod model;
 mod nodes;
 mod old_members;
+mod policies;
 mod protections;
 mod quarantine;
 mod recovery;

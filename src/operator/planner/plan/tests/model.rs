@@ -9,6 +9,7 @@ mod lost;
 mod faults;
 mod reconcile;
 mod perform;
+mod policy;
 mod rest;
 mod shared;
 mod site;
@@ -24,6 +25,8 @@ use jiff::SignedDuration;
 pub(super) use self::export::Target;
 use self::logs::Log;
 pub(super) use self::look::Look;
+pub(super) use self::policy::Kind;
+use self::policy::Policy;
 pub(super) use self::reconcile::Decision;
 use self::shared::Shared;
 use self::site::NodeName;
@@ -101,6 +104,7 @@ pub(super) struct World {
     /// The state of the node that each member's volume is bound to. A node without an entry is usable.
     pub(super) nodes: BTreeMap<MemberName, Node>,
     pub(super) site: Option<Site>,
+    pub(super) policy: Option<Box<Policy>>,
     /// Why the operator cannot read nodes.
     pub(super) nodes_error: Option<String>,
     /// Members that never catch up.
@@ -255,6 +259,7 @@ impl World {
             round_trip: Duration::from_millis(1),
             nodes: BTreeMap::new(),
             site: None,
+            policy: None,
             nodes_error: None,
             slow: BTreeSet::new(),
             stuck: BTreeSet::new(),

@@ -7,7 +7,7 @@ mod scenarios;
 
 use self::faults::{FAULTS, Fault};
 use self::scenarios::{SCENARIOS, Scenario, When};
-use super::model::{Look, World};
+use super::model::{Kind, Look, World};
 use crate::step::{Plan, Step};
 
 /// More reconciles than any scenario needs.
@@ -240,4 +240,23 @@ fn no_single_operator_fault_changes_the_outcome() {
     );
     println!("{} scenarios, {faults} faults, {runs} runs", SCENARIOS.len());
     assert!(runs > 1_000, "{runs}");
+}
+
+/// The model also asserts that no rewritten write is repeated. A new cluster waits for its ingress rules, so the policy
+/// rewrites those only in a cluster that has been bootstrapped.
+#[test]
+fn a_policy_that_rewrites_objects_changes_no_outcome() {
+    for scenario in SCENARIOS {
+        let mut run = Run::of(scenario);
+        let expected = run.clone().finish(scenario, |_| {}).outcome();
+        let mut kinds = Kind::OWNED.to_vec();
+        kinds.retain(|kind| *kind != Kind::IngressRules || !run.world.list.is_empty());
+        run.world.rewrite(&kinds);
+        let panic = catch_panic(|| {
+            let mut world = run.finish(scenario, |_| {});
+            world.assert_at_rest();
+            assert_eq!(world.outcome(), expected);
+        });
+        assert_eq!(panic, None, "{}", scenario.name);
+    }
 }

@@ -80,6 +80,9 @@ impl World {
         self.put_old_epochs(&ranks, &mut key);
         self.put_status(&ranks, &mut key);
         self.put_site(&ranks, &mut key);
+        if let Some(policy) = &self.policy {
+            key.put(policy.key());
+        }
         if self.has_writes() {
             self.put_logs(&ranks, &mut key);
         }

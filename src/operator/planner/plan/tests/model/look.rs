@@ -143,6 +143,7 @@ impl World {
             nodes: nodes.collect(),
             nodes_error: self.nodes_error.clone(),
             refused: Default::default(),
+            rewritten: Default::default(),
             replace_annotation: self.member_to_replace.map(|ordinal| self.name(ordinal).to_string()),
             registry: self.registry(),
             confirmed: self.confirmed.clone(),

@@ -9,7 +9,7 @@ use kvorum_api::RetentionPolicy;
 use kvorum_core::types::{LogIndex, MemberId};
 
 use super::look::{Drift, Look, ObservedObjects};
-use super::{World, WorldPod, WorldVolume};
+use super::{Kind, World, WorldPod, WorldVolume};
 use crate::disruption::Disruption;
 use crate::names::MemberName;
 use crate::observed::{Listed, PodState, Service, VolumeAnnotations, VolumeState};
@@ -41,12 +41,16 @@ impl World {
         {
             return;
         }
-        let calls = self.calls(step, look);
+        let mut calls = self.calls(step, look);
+        if self.policy.is_some()
+            && let Step::Apply { owned_resources, .. } | Step::Form { owned_resources, .. } = step
+        {
+            calls.insert(0, call(move |world| world.sync_through_policy(owned_resources)));
+        }
         let count = ((calls.len() as f64) * part).round() as usize;
-        for call in calls.into_iter().take(count) {
-            if !call(self) {
-                break;
-            }
+        let has_failed = !calls.into_iter().take(count).all(|call| call(self));
+        if let Some(policy) = &mut self.policy {
+            policy.failed = has_failed.then(|| step.clone());
         }
         self.elect();
     }
@@ -142,6 +146,7 @@ impl World {
 
     fn correct_drift(&mut self, drift: &Drift<'_>, found: &ObservedObjects) -> bool {
         match drift {
+            Drift::Role { .. } if !self.admits(Kind::RoleLabel) => false,
             Drift::Role { member, leaving } => {
                 let left_service_at = leaving.then_some(self.now);
                 let pod = self.pod(member, found);
@@ -151,7 +156,7 @@ impl World {
         }
     }
 
-    /// Returns false if the observed volume is gone, or if its annotations have changed since.
+    /// Returns false if the observed volume is gone, if its annotations have changed since, or if a policy rewrites them.
     fn annotate(
         &mut self,
         member: &MemberName,
@@ -164,7 +169,7 @@ impl World {
         }
         let is_as_seen =
             self.has_volume(member, found) && self.volumes[member].annotations == seen.annotations;
-        if !is_as_seen {
+        if !is_as_seen || !self.admits(Kind::VolumeRecord) {
             return false;
         }
         let volume = self.volumes.get_mut(member);

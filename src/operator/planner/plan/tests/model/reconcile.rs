@@ -7,7 +7,7 @@ use super::World;
 use super::look::{Drift, Look};
 use super::shared::Shared;
 use crate::effective::EffectiveSpec;
-use crate::plan::{owned_resources, plan, record_guard};
+use crate::plan::{owned_resources, plan_after_failures, record_guard};
 use crate::reason::{Reason, RecoveryStage};
 use crate::report::{Event, Report};
 use crate::report::{Outcome, report};
@@ -51,7 +51,7 @@ impl World {
         decision
     }
 
-    pub(super) fn decide_on(&self, look: Look) -> Decision {
+    pub(super) fn decide_on(&self, mut look: Look) -> Decision {
         let observed = &look.seen;
         // An exploration validates each edit once, when it is made.
         if self.seconds_per_reconcile > 0 {
@@ -59,8 +59,15 @@ impl World {
         }
         let effective = EffectiveSpec::of(observed);
         let wanted = owned_resources(&effective, observed);
-        let drifted: Vec<_> = look.found.drifts(&wanted).iter().map(Drift::to_string).collect();
-        let plan = plan(&effective, observed, &drifted);
+        let mut drifted: Vec<_> = look.found.drifts(&wanted).iter().map(Drift::to_string).collect();
+        if let Some(mut policy) = self.policy.clone() {
+            let kinds = policy.drifted(&wanted, self.is_new(), self.now);
+            drifted.extend(kinds.iter().map(|kind| format!("{kind:?}")));
+            look.seen.rewritten = policy.memory.report();
+        }
+        let observed = &look.seen;
+        let failed = self.policy.as_ref().map_or(&[][..], |policy| policy.failed.as_slice());
+        let plan = plan_after_failures(&effective, observed, &drifted, failed);
         let report = match plan.is_sync() {
             // A sync reports nothing, but the next observation starts from the recorded guard, as in the reconciler.
             true => {
@@ -90,6 +97,12 @@ impl World {
             self.event.clone_from(event);
         }
         self.record(|| format!("reconcile, {part:.1} of: {}: {}", plan.step, plan.reason));
+        let is_new = self.is_new();
+        if let Some(policy) = &mut self.policy {
+            // The decision has checked the writes only on a copy of the operator's memory.
+            policy.drifted(&owned_resources(&EffectiveSpec::of(&look.seen), &look.seen), is_new, self.now);
+            policy.memory.sweep();
+        }
         // A failed status update ends a reconcile. The model still performs most steps, because they must be harmless
         // even then. A grant is the exception, because only the status remembers which volumes have one.
         let part = if published || !matches!(plan.step, Step::Grant { .. }) { part } else { 0.0 };
@@ -97,6 +110,11 @@ impl World {
             self.assert_majority_is_lost(&look.seen);
         }
         self.perform(&plan.step, part, look);
+        if part < 1.0
+            && let Some(policy) = &mut self.policy
+        {
+            policy.restart_operator();
+        }
         self.check();
     }
 
