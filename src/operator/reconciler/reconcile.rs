@@ -163,7 +163,7 @@ impl<P: Platform> Reconciler<P> {
                     .await
             }
         };
-        let observed = secrets.insert(synced).complete(observed, &self.auth(), auth_status);
+        let mut observed = secrets.insert(synced).complete(observed, &self.auth(), auth_status);
         let plan = match validate(&observed) {
             Ok(()) => {
                 let effective = EffectiveSpec::of(&observed);
@@ -172,6 +172,7 @@ impl<P: Platform> Reconciler<P> {
             }
             Err(invalid) => Err(invalid),
         };
+        observed.rewritten = self.platform.rewritten();
         self.leader_lease.require("act on the observed state")?;
         Ok(Box::new(Planned { observed, found, plan }))
     }

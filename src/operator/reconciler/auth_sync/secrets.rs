@@ -124,7 +124,13 @@ impl<P: Platform> AuthSync<'_, P> {
         self.leader_lease.require(format!("write Secret {name}")).map_err(describe)?;
         let written =
             self.platform.write_secret(&observed.cluster, name, data.clone(), previous.as_ref()).await;
-        written.map(|()| data).map_err(describe)
+        written.map_err(describe)?;
+        if previous.is_some_and(|secret| secret.data == data) {
+            return Ok(data);
+        }
+        // An admission policy may have rewritten a value, and clients can use only the stored one.
+        let stored = self.platform.read_secret(name).await.map_err(describe)?;
+        Ok(stored.map_or(data, |secret| secret.data))
     }
 
     pub(super) async fn delete_obsolete_secrets(&self, observed: &Observed) -> Result<(), PlatformError> {

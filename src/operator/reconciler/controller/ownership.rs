@@ -17,6 +17,7 @@ use kube::runtime::events::Recorder;
 use kube::{Resource, ResourceExt};
 use kvorum_core::clock::Clock;
 use kvorum_planner::reported::EventReason;
+use kvorum_planner::rewrites;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde_json::json;
@@ -234,6 +235,11 @@ impl Ownership {
         } }));
         let params = PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() };
         match in_time(self.server.api::<K>(namespace.as_deref()).patch(&name, &params, &patch)).await {
+            Ok(stored) if stored.annotations().get(MANAGED_BY).map(String::as_str) != claim => {
+                let object = format!("{} {name}", K::kind(&()));
+                let field = format!("metadata.annotations[{MANAGED_BY}]");
+                return Err(failed(&std::io::Error::other(rewrites::describe(&object, &[field]))));
+            }
             Ok(_) => {
                 tracing::info!(kind = %K::kind(&()), namespace, name, claim, "updated the managing operator")
             }

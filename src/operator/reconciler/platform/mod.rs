@@ -4,6 +4,7 @@ pub mod kubernetes;
 pub mod local;
 mod secret;
 
+use std::collections::BTreeMap;
 use std::future::Future;
 
 use jiff::Timestamp;
@@ -40,6 +41,12 @@ pub trait Platform: Send + Sync {
     /// Returns the names of the owned resources that differ from `wanted`. It does no I/O.
     fn drifted(&self, found: &Self::Found, effective: &EffectiveSpec, wanted: &OwnedResources)
     -> Vec<String>;
+
+    /// Returns the writes that an admission policy rewrites and that are still due, for [`Observed::rewritten`]. Call it
+    /// after [`Platform::drifted`]. It does no I/O.
+    fn rewritten(&self) -> BTreeMap<String, String> {
+        BTreeMap::new()
+    }
 
     /// Starts a step, whose progress the next observation shows. For a Grant, it only annotates the PVCs. Repeating a
     /// step is harmless.

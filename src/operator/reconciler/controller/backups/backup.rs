@@ -8,7 +8,7 @@ use kvorum_api::{KvorumBackup, KvorumCluster};
 use kvorum_planner::backup::attempt::{self, BackupPlan, ObservedBackup};
 use kvorum_planner::backup::{Cause, ClusterState, adoption};
 
-use super::objects::{cached_children, spec_hash};
+use super::objects::spec_hash;
 use super::{BackupContext, RETRY_INTERVAL, Reconcile};
 use crate::build::backup::backup_pod;
 use crate::platform::PlatformError;
@@ -18,7 +18,7 @@ impl Reconcile for KvorumBackup {
         context.metrics().observe_backup(self);
         let namespace = self.namespace().unwrap_or_default();
         let cluster = context.cached_cluster(&namespace, &self.spec.cluster_name);
-        let inputs = Inputs::new(context, self, cluster, cached_children(&context.pods, self));
+        let inputs = Inputs::new(context, self, cluster, context.cached_pods(self));
         let plan = inputs.plan(context, self);
         let writes = plan.create_pod || !plan.delete_pods.is_empty() || plan.record_id.is_some();
         if self.status.as_ref() == Some(&plan.status) && !writes {

@@ -99,14 +99,38 @@ impl BackupContext {
     }
 
     pub(super) async fn owned_pods(&self, owner: &impl Namespaced, cluster: &str) -> Result<Vec<Pod>> {
-        self.children(owner, &format!("{HELPER_LABEL}={cluster}")).await
+        Ok(self.with_lost_annotations(self.children(owner, &format!("{HELPER_LABEL}={cluster}")).await?))
+    }
+
+    pub(super) fn cached_pods(&self, owner: &impl Namespaced) -> Vec<Pod> {
+        self.with_lost_annotations(cached_children(&self.pods, owner))
+    }
+
+    fn with_lost_annotations(&self, mut pods: Vec<Pod>) -> Vec<Pod> {
+        pods.iter_mut().for_each(|pod| self.operator.server.restore_annotations(pod));
+        pods
     }
 
     /// Creates the Pod, or returns what the user must fix first.
     pub(super) async fn create_pod(&self, pod: &Pod) -> Result<Option<Cause>> {
-        match missing_dependency(&self.operator.server, pod, "spec.store").await? {
-            Some(missing) => Ok(Some(missing.into())),
-            None => self.create(pod, BackupReason::PodRejected).await,
+        let server = &self.operator.server;
+        if let Some(missing) = missing_dependency(server, pod, "spec.store").await? {
+            return Ok(Some(missing.into()));
+        }
+        let created = match self.try_create(pod, BackupReason::PodRejected).await? {
+            Ok(created) => created,
+            Err(rejection) => return Ok(Some(rejection)),
+        };
+        let (stored, rewrite) = Box::pin(server.keep_marks(pod, created, &self.operator.recorder)).await;
+        let is_found = stored.labels().get(HELPER_LABEL) == pod.labels().get(HELPER_LABEL)
+            && pod.owner_references().iter().all(|owner| stored.owner_references().contains(owner));
+        match rewrite {
+            // No later reconcile would find this Pod, and each would start another.
+            Some(message) if !is_found => {
+                self.delete::<Pod>(&pod.namespace().unwrap_or_default(), &[stored.name_any()]).await?;
+                Ok(Some(Cause::new(BackupReason::PodRejected, format!("Cannot create the Pod: {message}"))))
+            }
+            _ => Ok(None),
         }
     }
 
@@ -116,14 +140,22 @@ impl BackupContext {
         object: &K,
         reason: BackupReason,
     ) -> Result<Option<Cause>> {
+        Ok(self.try_create(object, reason).await?.err())
+    }
+
+    async fn try_create<K: Namespaced>(
+        &self,
+        object: &K,
+        reason: BackupReason,
+    ) -> Result<std::result::Result<K, Cause>> {
         let (namespace, name) = (object.namespace().unwrap_or_default(), object.name_any());
         self.operator.leader_lease.require(format!("create {name}"))?;
         match self.api::<K>(&namespace).create(&post_params(), object).await {
-            Ok(_) => Ok(None),
+            Ok(created) => Ok(Ok(created)),
             Err(kube::Error::Api(status)) if matches!(status.code, 400 | 403 | 422) => {
                 // The name contains the time, so each retry would rewrite the status.
                 let message = status.message.replace(&name, "...");
-                Ok(Some(Cause::new(reason, format!("Cannot create the {}: {message:.1000}", K::kind(&())))))
+                Ok(Err(Cause::new(reason, format!("Cannot create the {}: {message:.1000}", K::kind(&())))))
             }
             Err(error) => Err(failed::<K>("create", &name, error)),
         }

@@ -31,7 +31,7 @@ impl Reconcile for KvorumBackupSchedule {
         let namespace = self.namespace().unwrap_or_default();
         let cluster = context.cached_cluster(&namespace, &self.spec.cluster_name);
         let backups = cached_children(&context.backups, self);
-        let pods = cached_children(&context.pods, self);
+        let pods = context.cached_pods(self);
         let inputs = Inputs::new(context, self, cluster, backups, pods).await;
         context.metrics().observe_schedule(self, inputs.archive.as_ref(), inputs.now);
         let plan = schedule::plan(&inputs.observed(self));

@@ -25,6 +25,7 @@ use super::Guarded;
 use super::ServerClock;
 use super::cache::{Cache, Freshness, Scope};
 use super::node_cache::NodeCache;
+use super::pod_marks::LostAnnotations;
 use super::secret_cache::{SecretCache, SecretCaches};
 use super::watch::watch;
 use crate::build::{CLUSTER_LABEL, FIELD_MANAGER};
@@ -36,6 +37,7 @@ pub struct ApiServer {
     pub clock: ServerClock,
     pub(super) secrets: Arc<SecretCaches>,
     pub(super) nodes: Arc<NodeCache>,
+    pub(super) lost_annotations: Arc<LostAnnotations>,
     /// The [`Cache`] of each kind.
     caches: Arc<Mutex<HashMap<TypeId, Box<dyn Any + Send>>>>,
 }
@@ -95,7 +97,14 @@ impl Object for Service {}
 impl ApiServer {
     /// `clock` must receive the `Date` header of every response to `client`.
     pub fn new(client: Client, clock: ServerClock) -> Self {
-        Self { client, clock, caches: Arc::default(), secrets: Arc::default(), nodes: Arc::default() }
+        Self {
+            client,
+            clock,
+            caches: Arc::default(),
+            secrets: Arc::default(),
+            nodes: Arc::default(),
+            lost_annotations: Arc::default(),
+        }
     }
 
     /// Yields the namespace and name of a cluster whenever a Secret that it has read changes.
@@ -242,7 +251,7 @@ impl ApiServer {
         scope: Scope<'_>,
         name: &str,
         patch: &Patch<impl Serialize + Debug>,
-    ) -> kube::Result<()> {
+    ) -> kube::Result<K> {
         self.send_patch::<K>(scope, name, patch, matches!(patch, Patch::Apply(_))).await
     }
 
@@ -252,7 +261,7 @@ impl ApiServer {
         scope: Scope<'_>,
         name: &str,
         object: &K,
-    ) -> kube::Result<()> {
+    ) -> kube::Result<K> {
         self.send_patch::<K>(scope, name, &Patch::Apply(object), false).await
     }
 
@@ -262,20 +271,20 @@ impl ApiServer {
         name: &str,
         patch: &Patch<impl Serialize + Debug>,
         force: bool,
-    ) -> kube::Result<()> {
+    ) -> kube::Result<K> {
         let field_manager = Some(FIELD_MANAGER.to_owned());
         let params = PatchParams { field_manager, force, ..PatchParams::default() };
         self.write(scope, self.api::<K>(Some(scope.namespace)).patch(name, &params, patch)).await
     }
 
-    pub(super) async fn create<K: Object>(&self, scope: Scope<'_>, object: &K) -> kube::Result<()> {
+    pub(super) async fn create<K: Object>(&self, scope: Scope<'_>, object: &K) -> kube::Result<K> {
         self.write(scope, self.api::<K>(Some(scope.namespace)).create(&post_params(), object)).await
     }
 
     /// Fails if the cluster has changed since it was read.
     pub(super) async fn replace_status(&self, scope: Scope<'_>, cluster: &KvorumCluster) -> kube::Result<()> {
         let clusters = self.api::<KvorumCluster>(Some(scope.namespace));
-        self.write(scope, clusters.replace_status(scope.cluster, &post_params(), cluster)).await
+        self.write(scope, clusters.replace_status(scope.cluster, &post_params(), cluster)).await.map(drop)
     }
 
     /// Sends a write and caches its response. A rejection suggests that the cache is stale.
@@ -283,11 +292,15 @@ impl ApiServer {
         &self,
         scope: Scope<'_>,
         request: impl Future<Output = kube::Result<K>>,
-    ) -> kube::Result<()> {
+    ) -> kube::Result<K> {
         let sent_at = Instant::now();
         let object = request.await.inspect_err(|_| self.invalidate::<K>(scope))?;
         self.cache::<K>().store_response(&object, sent_at, Instant::now());
-        Ok(())
+        if object.cluster_name() != Some(scope.cluster) {
+            // An admission policy has removed the cluster's label, so the cached version is outdated.
+            self.invalidate::<K>(scope);
+        }
+        Ok(object)
     }
 
     fn cache<K: Object>(&self) -> MappedMutexGuard<'_, Cache<K>> {

@@ -81,7 +81,7 @@ impl Kubernetes {
                 );
                 Ok(())
             }
-            result => result,
+            result => result.map(drop),
         }
     }
 }

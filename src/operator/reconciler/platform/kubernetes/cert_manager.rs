@@ -11,6 +11,8 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::api_server::post_params;
+use super::rewrites::{Written, optional};
+use super::secret_owners::has_owner;
 use super::{Kubernetes, failed};
 use crate::platform::PlatformError;
 use crate::platform::secret::name_conflict;
@@ -18,8 +20,16 @@ use crate::platform::secret::name_conflict;
 /// How often a ready Certificate is checked for edits and deletion.
 const RECHECK_AFTER: Duration = Duration::from_secs(300);
 
-/// The ready Certificates by name: their owner's UID and spec, and when they were read.
-pub(super) type ReadyCertificates = Arc<Mutex<HashMap<String, ((String, Value), Instant)>>>;
+/// The ready Certificates by name.
+pub(super) type ReadyCertificates = Arc<Mutex<HashMap<String, ReadyCertificate>>>;
+
+#[derive(Clone)]
+pub(super) struct ReadyCertificate {
+    /// The UID of its owner, and its spec.
+    request: (String, Value),
+    read_at: Instant,
+    is_rewritten: bool,
+}
 
 impl Kubernetes {
     /// Creates or updates a Certificate, and returns why it is not ready.
@@ -31,10 +41,16 @@ impl Kubernetes {
     ) -> Result<Option<String>, PlatformError> {
         let request = (owner.uid.clone(), spec);
         let secret = self.secret_object(name).await?;
+        let object = format!("Certificate {name}");
         let ready = self.certificates.lock().get(name).cloned();
         if secret.is_some()
-            && ready.is_some_and(|(ready, at)| ready == request && at.elapsed() < RECHECK_AFTER)
+            && let Some(ready) = ready
+            && ready.request == request
+            && ready.read_at.elapsed() < RECHECK_AFTER
         {
+            if ready.is_rewritten {
+                self.rewrites.lock().confirm(&object);
+            }
             return Ok(None);
         }
         self.certificates.lock().remove(name);
@@ -47,12 +63,23 @@ impl Kubernetes {
             ),
             error => failed(format!("apply Certificate {name}"), error),
         };
-        let certificate = match api.get_opt(name).await.map_err(fail)? {
+        let live = api.get_opt(name).await.map_err(fail)?;
+        let write = optional(object.clone(), object, &request, live.as_ref());
+        let record = |sent: &DynamicObject, stored: DynamicObject| {
+            self.record_write(&write, &Written::new(sent, &stored));
+            stored
+        };
+        let differs = |live: &DynamicObject| {
+            !has_owner(&live.metadata, &owner.uid) || merge_spec(&mut live.clone(), &request.1)
+        };
+        let certificate = match live {
             Some(live) if !self.manages(&live) => return Err(name_conflict("Certificate", name)),
-            Some(mut live) => match self.adopt(owner, &mut live).await? | merge_spec(&mut live, &request.1) {
-                true => api.replace(name, &post_params(), &live).await.map_err(fail)?,
-                false => live,
-            },
+            Some(live) if !differs(&live) || !self.should_send(&write)? => live,
+            Some(mut live) => {
+                self.adopt(owner, &mut live).await?;
+                merge_spec(&mut live, &request.1);
+                record(&live, api.replace(name, &post_params(), &live).await.map_err(fail)?)
+            }
             None => {
                 // cert-manager would overwrite any existing Secret.
                 let issued_for = secret
@@ -63,12 +90,17 @@ impl Kubernetes {
                 let mut new = DynamicObject::new(name, &resource).data(json!({ "spec": {} }));
                 new.metadata = self.owned_metadata(owner, name);
                 merge_spec(&mut new, &request.1);
-                api.create(&post_params(), &new).await.map_err(fail)?
+                record(&new, api.create(&post_params(), &new).await.map_err(fail)?)
             }
         };
+        let is_rewritten = differs(&certificate);
+        if is_rewritten {
+            self.rewrites.lock().confirm(&write.name);
+        }
         let pending = pending_reason(&certificate);
         if pending.is_none() {
-            self.certificates.lock().insert(name.to_owned(), (request, Instant::now()));
+            let ready = ReadyCertificate { request, read_at: Instant::now(), is_rewritten };
+            self.certificates.lock().insert(name.to_owned(), ready);
         }
         Ok(pending)
     }

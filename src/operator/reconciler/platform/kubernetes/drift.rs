@@ -191,7 +191,7 @@ fn needs_apply<K: Serialize>(live: Option<&K>, wanted: &K, is_needed: bool) -> b
 }
 
 /// Returns whether `live` contains all of `wanted`.
-fn contains(live: &Value, wanted: &Value) -> bool {
+pub(super) fn contains(live: &Value, wanted: &Value) -> bool {
     match (live, wanted) {
         (Value::Object(live), Value::Object(wanted)) => {
             // An extra label in a selector would deselect the members.

@@ -18,6 +18,7 @@ use tokio::time::timeout;
 use super::dns::CLUSTER_DOMAIN;
 use super::observe::belongs_to;
 use super::perform::is_refusal;
+use super::rewrites::{Written, optional};
 use super::{Found, Kubernetes, failed};
 use crate::build::addressing;
 use crate::build::hints::{PEER_HINTS, has_hints_volume};
@@ -40,12 +41,19 @@ impl Kubernetes {
     async fn write_hints(&self, pod: &Pod, hints: String) -> Result<(), PlatformError> {
         let name = pod.name_any();
         let doing = format!("write the address hints of Pod {name}");
-        let patch =
-            Patch::Merge(json!({ "metadata": { "uid": pod.uid(), "annotations": { PEER_HINTS: hints } } }));
+        let sent = json!({ "metadata": { "uid": pod.uid(), "annotations": { PEER_HINTS: hints } } });
+        let write = optional(format!("address hints of Pod {name}"), format!("Pod {name}"), &sent, Some(pod));
+        if !self.should_send(&write)? {
+            return Ok(());
+        }
+        let patch = Patch::Merge(&sent);
         let response = timeout(PATCH_TIMEOUT, self.server.patch::<Pod>(self.scope(), &name, &patch)).await;
         let has_timed_out = response.is_err();
         let error = match response {
-            Ok(Ok(())) => return Ok(()),
+            Ok(Ok(stored)) => {
+                self.record_write(&write, &Written::new(&sent, &stored));
+                return Ok(());
+            }
             Ok(Err(kube::Error::Api(status))) if status.is_not_found() || status.is_conflict() => {
                 return Ok(());
             }

@@ -46,9 +46,10 @@ impl Kubernetes {
             return Err(job_failure(&missing));
         }
         let created = self.api::<Pod>().create(&post_params(), &pod).await;
-        created
-            .map(drop)
-            .map_err(|error| api_failure(failed(format!("create Pod {}", pod.name_any()), error)))
+        let created =
+            created.map_err(|error| api_failure(failed(format!("create Pod {}", pod.name_any()), error)))?;
+        Box::pin(self.server.keep_marks(&pod, created, &self.recorder)).await;
+        Ok(())
     }
 
     pub(super) async fn build_import_pod(
@@ -90,11 +91,12 @@ impl Kubernetes {
         observed: &Observed,
     ) -> Result<Option<Pod>, PlatformError> {
         let name = kind.name(&self.name);
-        let pod = self
+        let mut pod = self
             .api::<Pod>()
             .get_opt(&name)
             .await
             .map_err(|error| failed(format!("read Pod {name}"), error))?;
+        pod.iter_mut().for_each(|pod| self.server.restore_annotations(pod));
         Ok(pod.filter(|pod| pod.owner_references().iter().any(|owner| owner.uid == observed.cluster.uid)))
     }
 

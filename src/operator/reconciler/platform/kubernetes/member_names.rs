@@ -35,6 +35,7 @@ use super::aliases::{is_alias, is_headless};
 use super::cache::Freshness;
 use super::observe::belongs_to;
 use super::perform::is_refusal;
+use super::rewrites::{Written, optional};
 use super::{Found, Kubernetes, Object, failed};
 use crate::build::{ALIAS_LABEL, CLUSTER_LABEL, FIELD_MANAGER, labels};
 use crate::platform::{PlatformError, chain};
@@ -110,7 +111,10 @@ impl Kubernetes {
             let alias = slice.labels().get(SERVICE_NAME).map_or("", String::as_str);
             let resource = describe(alias);
             let name = slice.name_any();
-            if found.refused.contains_key(&resource) {
+            let object = format!("EndpointSlice {name}");
+            let live = found.slices.iter().flatten().find(|live| live.name_any() == name);
+            let write = optional(object.clone(), object.clone(), slice, live);
+            if found.refused.contains_key(&resource) || !self.should_send(&write)? {
                 continue;
             }
             tracing::info!(namespace = self.namespace, name = self.name, resource, "updating member names");
@@ -124,17 +128,24 @@ impl Kubernetes {
                 continue;
             }
             let written = match &change {
-                SliceChange::Create(_) => self.create(slice, format!("EndpointSlice {name}"), is_owned).await,
+                SliceChange::Create(_) => {
+                    let created = self.create(slice, object, is_owned).await;
+                    created.map(|stored| stored.map(|stored| Written::new(slice, &stored)))
+                }
                 SliceChange::Update(_) => {
-                    self.patch::<EndpointSlice>(&name, &Patch::Merge(slice), doing).await
+                    self.patch::<EndpointSlice>(&name, &Patch::Merge(slice), doing).await.map(Some)
                 }
-                SliceChange::Delete(_) => self.delete(slice, doing).await,
+                SliceChange::Delete(_) => self.delete(slice, doing).await.map(|()| None),
             };
-            if let Err(error) = written {
-                if is_refusal(&error) {
-                    self.refused_objects.note(resource, error.source.to_string());
+            match written {
+                Ok(Some(written)) => drop(self.record_write(&write, &written)),
+                Ok(None) => {}
+                Err(error) => {
+                    if is_refusal(&error) {
+                        self.refused_objects.note(resource, error.source.to_string());
+                    }
+                    result = Err(error);
                 }
-                result = Err(error);
             }
         }
         result

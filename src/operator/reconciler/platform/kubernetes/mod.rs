@@ -10,6 +10,7 @@ mod causes;
 mod cert_manager;
 pub(crate) mod dns;
 mod drift;
+mod drift_writes;
 mod dry_run;
 mod endpoints;
 mod error;
@@ -27,11 +28,13 @@ mod origin;
 mod orphan;
 mod perform;
 mod placement;
+mod pod_marks;
 mod publish;
 mod read;
 mod refusals;
 mod resource_quota;
 mod resync;
+mod rewrites;
 mod secret_cache;
 mod secret_owners;
 mod secrets;
@@ -56,7 +59,9 @@ use kvorum_planner::effective::EffectiveSpec;
 use kvorum_planner::import::{Admission, JobKind, JobRequest, Jobs};
 use kvorum_planner::names::MemberName;
 use kvorum_planner::observed::{Identity, Observed};
+use kvorum_planner::rewrites::{Rewrites, Verdict};
 use kvorum_planner::step::{OwnedResources, StartOptions, Step};
+use parking_lot::Mutex;
 
 pub(crate) use self::api_server::post_params;
 pub use self::api_server::{ApiServer, Object};
@@ -81,6 +86,8 @@ mod calls_tests;
 #[cfg(test)]
 mod customize_tests;
 #[cfg(test)]
+mod rewrite_tests;
+#[cfg(test)]
 mod storage_tests;
 #[cfg(test)]
 mod tests;
@@ -100,6 +107,7 @@ pub struct Kubernetes {
     refused_objects: Refusals,
     /// The address hints that could not be written. The status omits them, because the members fall back to DNS.
     refused_hints: Refusals,
+    rewrites: Arc<Mutex<Rewrites>>,
     operator_namespace: String,
     /// The value of [`MANAGED_BY`] that the cluster must have, if any.
     claim: Option<String>,
@@ -154,6 +162,7 @@ impl Kubernetes {
             refused_sizes: Refusals::default(),
             refused_objects: Refusals::default(),
             refused_hints: Refusals::default(),
+            rewrites: Arc::default(),
             operator_namespace: namespace.to_owned(),
             claim: None,
             has_no_policies: Arc::default(),
@@ -175,6 +184,18 @@ impl Kubernetes {
         let pinned = bootstrapped
             .and_then(|status| status.image.clone().or_else(|| running_default_image(&found.pods)));
         Image { name: pinned.unwrap_or_else(|| self.image.name.clone()), ..self.image.clone() }
+    }
+
+    /// Converts the objects to the planner's input, with the annotations that the Pods were created with.
+    fn describe(&self, found: &Found) -> Result<Observed, PlatformError> {
+        if self.server.lost_annotations.is_empty() {
+            return observe::observed(found);
+        }
+        let mut restored = Box::new(found.clone());
+        for pod in restored.pods.values_mut().chain(&mut restored.discovery) {
+            self.server.restore_annotations(pod);
+        }
+        observe::observed(&restored)
     }
 
     fn scope(&self) -> Scope<'_> {
@@ -203,7 +224,7 @@ impl Platform for Kubernetes {
 
     async fn observe(&self) -> Result<(Observed, Found), PlatformError> {
         let found = self.read_objects().await?;
-        let mut observed = observe::observed(&found)?;
+        let mut observed = self.describe(&found)?;
         // The status records the default image before any Pod uses it.
         let is_default = observed.spec.image.is_none();
         observed.last_status.image = is_default.then(|| self.image_of(&found).name);
@@ -222,9 +243,19 @@ impl Platform for Kubernetes {
     }
 
     fn drifted(&self, found: &Found, effective: &EffectiveSpec, wanted: &OwnedResources) -> Vec<String> {
-        let drifted = drift::drifted(found, effective, wanted);
-        let drifted = drifted.iter().map(ToString::to_string);
-        drifted.filter(|drift| !found.refused.contains_key(drift)).collect()
+        let mut drifted = drift::drifted(found, effective, wanted);
+        drifted.retain(|drift| {
+            let write = drift.write(found, effective, drift_writes::is_new(found));
+            !found.refused.contains_key(&write.name) && !matches!(self.check_write(&write), Verdict::Skip(_))
+        });
+        drifted.iter().map(ToString::to_string).collect()
+    }
+
+    fn rewritten(&self) -> BTreeMap<String, String> {
+        let mut rewritten = self.rewrites.lock().report();
+        // A size that is too small is reported for `spec.storage.size`, and one that is rounded up does no harm.
+        rewritten.retain(|name, _| !name.starts_with(volumes::EXPANSION));
+        rewritten
     }
 
     async fn perform(

@@ -2,7 +2,7 @@
 
 use std::fmt::Debug;
 
-use futures::future::try_join_all;
+use futures::future::{join_all, try_join_all};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Service};
 use kube::ResourceExt;
 use kube::api::{DeleteParams, Patch, Preconditions};
@@ -17,8 +17,10 @@ use serde_json::json;
 
 use super::aliases::{AliasChange, is_alias};
 use super::drift::{Drift, drifted, is_annotated};
+use super::drift_writes::{annotations_write, is_new};
 use super::observe::restart_value;
 use super::refusals::Refusals;
+use super::rewrites::Written;
 use super::volumes::{size, was_bound};
 use super::{Found, Kubernetes, Object, Refused, failed};
 use crate::build::metadata::{Eviction, update_pod};
@@ -117,9 +119,10 @@ impl Kubernetes {
         if drifts.iter().any(sets_owner) {
             self.check_can_adopt(found).await?;
         }
-        try_join_all(drifts.into_iter().map(|drift| self.correct_drift(found, drift, is_bootstrap)))
-            .await
-            .map(drop)
+        // One update that keeps failing must not cancel the others.
+        let updates =
+            drifts.into_iter().map(|drift| self.correct_drift(found, effective, drift, is_bootstrap));
+        join_all(updates).await.into_iter().collect()
     }
 
     /// Corrects one drift. If the update is rejected and can wait, it is recorded instead of failing the step (see
@@ -127,12 +130,13 @@ impl Kubernetes {
     async fn correct_drift(
         &self,
         found: &Found,
+        effective: &EffectiveSpec,
         drift: Drift,
         is_bootstrap: bool,
     ) -> Result<(), PlatformError> {
         let resource = drift.to_string();
         let refusals = self.refusals_of(found, &drift, is_bootstrap);
-        match (self.write_update(found, drift).await, refusals) {
+        match (self.update(found, effective, &drift, is_bootstrap || is_new(found)).await, refusals) {
             (Err(error), Some(refusals)) if is_refusal(&error) => {
                 let message = error.source.to_string();
                 tracing::warn!(
@@ -168,59 +172,84 @@ impl Kubernetes {
         }
     }
 
-    async fn write_update(&self, found: &Found, drift: Drift) -> Result<(), PlatformError> {
+    /// Sends the update, unless an admission policy has rewritten it before (see [`kvorum_planner::rewrites`]).
+    async fn update(
+        &self,
+        found: &Found,
+        effective: &EffectiveSpec,
+        drift: &Drift,
+        is_new: bool,
+    ) -> Result<(), PlatformError> {
+        let write = drift.write(found, effective, is_new);
+        if !self.should_send(&write)? {
+            return Ok(());
+        }
+        let Some(written) = Box::pin(self.write_update(found, drift)).await? else { return Ok(()) };
+        match self.record_write(&write, &written) {
+            Some(error) if !drift.tolerates(&written.stored, is_new) => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns `None` if it has deleted the object, or has found nothing to write.
+    async fn write_update(&self, found: &Found, drift: &Drift) -> Result<Option<Written>, PlatformError> {
         let doing = format!("update {drift}");
         tracing::info!(namespace = self.namespace, name = self.name, resource = %drift, "updating owned resource");
-        match drift {
-            Drift::Finalizer { wanted } => self.set_finalizer(found.cluster.uid(), wanted).await,
+        let written = match drift {
+            Drift::Finalizer { wanted } => return self.set_finalizer(found.cluster.uid(), *wanted).await,
             Drift::Service(service) => {
-                self.apply_owned(&*service, found.services.contains_key(&service.name_any()), doing).await
+                self.apply_owned(&**service, found.services.contains_key(&service.name_any()), doing).await
             }
             Drift::Alias(AliasChange::Create(service)) => {
                 let uid = found.cluster.uid().unwrap_or_default();
                 let is_owned = |live: &Service| is_alias(live, &self.name, &uid);
-                self.create(&*service, format!("Service {}", service.name_any()), is_owned).await
+                let created =
+                    self.create(&**service, format!("Service {}", service.name_any()), is_owned).await?;
+                return Ok(created.map(|stored| Written::new(service, &stored)));
             }
             Drift::Alias(AliasChange::Update { name, patch }) => {
-                self.patch::<Service>(&name, &Patch::Merge(&patch), doing).await
+                self.patch::<Service>(name, &Patch::Merge(patch), doing).await
             }
-            Drift::Alias(AliasChange::Delete(service)) => self.delete(&*service, doing).await,
+            Drift::Alias(AliasChange::Delete(service)) => {
+                return self.delete(&**service, doing).await.map(|()| None);
+            }
             Drift::Budget(budget) => {
-                self.apply_owned(&*budget, found.budgets.contains_key(&budget.name_any()), doing).await
+                self.apply_owned(&**budget, found.budgets.contains_key(&budget.name_any()), doing).await
             }
             Drift::Policy(policy) => {
-                self.apply_owned(&*policy, found.policies.live.contains_key(&policy.name_any()), doing).await
+                self.apply_owned(&**policy, found.policies.live.contains_key(&policy.name_any()), doing).await
             }
-            Drift::ObsoletePolicy(policy) => self.delete(&*policy, doing).await,
+            Drift::ObsoletePolicy(policy) => return self.delete(&**policy, doing).await.map(|()| None),
             Drift::PodMetadata { member, patch } => {
-                self.patch::<Pod>(&member.to_string(), &Patch::Merge(&patch), doing).await
+                self.patch::<Pod>(&member.to_string(), &Patch::Merge(patch), doing).await
             }
             Drift::ClaimMetadata { member, patch } => {
-                self.patch::<PersistentVolumeClaim>(&member.to_string(), &Patch::Merge(&patch), doing).await
+                self.patch::<PersistentVolumeClaim>(&member.to_string(), &Patch::Merge(patch), doing).await
             }
-            Drift::Role { member, role } => match found.pods.get(&member) {
-                Some(pod) => self.set_role(found, pod, role, doing).await,
-                None => Ok(()),
-            },
-            Drift::Annotations { member, annotations } => self.annotate(found, &member, &annotations).await,
+            Drift::Role { member, role } => {
+                let Some(pod) = found.pods.get(member) else { return Ok(None) };
+                self.set_role(found, pod, role, doing).await
+            }
+            Drift::Annotations { member, annotations } => {
+                let Some(claim) = found.claims.get(member) else { return Ok(None) };
+                self.patch_annotations(claim, member, annotations).await
+            }
             Drift::PruneProtection { member } => {
-                let Some(claim) = found.claims.get(&member) else { return Ok(()) };
+                let Some(claim) = found.claims.get(member) else { return Ok(None) };
                 let annotations = build::prune_protection(claim.annotations());
                 let patch = json!({ "metadata": { "uid": claim.uid(), "annotations": annotations } });
                 self.patch::<PersistentVolumeClaim>(&claim.name_any(), &Patch::Merge(&patch), doing).await
             }
-            Drift::Size { member, size } => match found.claims.get(&member) {
-                Some(claim) => {
-                    let patch = json!({
-                        "metadata": { "uid": claim.uid(), "annotations": { build::SHRUNK_TO: null } },
-                        "spec": { "resources": { "requests": { "storage": size } } },
-                    });
-                    let name = claim.name_any();
-                    self.patch::<PersistentVolumeClaim>(&name, &Patch::Merge(&patch), doing).await
-                }
-                None => Ok(()),
-            },
-        }
+            Drift::Size { member, size } => {
+                let Some(claim) = found.claims.get(member) else { return Ok(None) };
+                let patch = json!({
+                    "metadata": { "uid": claim.uid(), "annotations": { build::SHRUNK_TO: null } },
+                    "spec": { "resources": { "requests": { "storage": size } } },
+                });
+                self.patch::<PersistentVolumeClaim>(&claim.name_any(), &Patch::Merge(&patch), doing).await
+            }
+        };
+        written.map(Some)
     }
 
     async fn start(
@@ -236,16 +265,26 @@ impl Kubernetes {
             None => {
                 let claim = build::claim(effective, member, &start_options.annotations);
                 let is_owned = |live: &PersistentVolumeClaim| live.annotations() == claim.annotations();
-                self.create(&claim, format!("PVC {member}"), is_owned).await?;
+                if let Some(created) = self.create(&claim, format!("PVC {member}"), is_owned).await? {
+                    // An admission policy may have rewritten the annotations.
+                    Box::pin(self.annotate_claim(&created, member, &start_options.annotations)).await?;
+                }
             }
         }
         if let Some(terminated) = found.pods.get(member) {
             self.delete(terminated, format!("delete terminated Pod {member}")).await?;
         }
-        let pod = self.build_pod(effective, found, start_options);
+        self.create_pod(&self.build_pod(effective, found, start_options), effective).await
+    }
+
+    async fn create_pod(&self, pod: &Pod, effective: &EffectiveSpec) -> Result<(), PlatformError> {
         let is_owned =
             |live: &Pod| live.owner_references().iter().any(|reference| reference.uid == effective.uid);
-        self.create(&pod, format!("Pod {member}"), is_owned).await
+        if let Some(created) = Box::pin(self.create(pod, format!("Pod {}", pod.name_any()), is_owned)).await?
+        {
+            Box::pin(self.server.keep_marks(pod, created, &self.recorder)).await;
+        }
+        Ok(())
     }
 
     /// Builds a member's Pod for the actual size of its volume, which may be smaller than the spec's.
@@ -286,9 +325,7 @@ impl Kubernetes {
         let exists = found.services.contains_key(&service.name_any());
         self.apply_owned(&service, exists, doing).await?;
         let pod = build::discovery_pod(effective, token, size, &self.image_of(found));
-        let is_owned =
-            |live: &Pod| live.owner_references().iter().any(|reference| reference.uid == effective.uid);
-        self.create(&pod, format!("Pod {}", pod.name_any()), is_owned).await
+        self.create_pod(&pod, effective).await
     }
 
     async fn end_discovery(&self, effective: &EffectiveSpec, found: &Found) -> Result<(), PlatformError> {
@@ -308,9 +345,31 @@ impl Kubernetes {
         annotations: &VolumeAnnotations,
     ) -> Result<(), PlatformError> {
         let Some(claim) = found.claims.get(member) else { return Ok(()) };
+        self.annotate_claim(claim, member, annotations).await
+    }
+
+    /// Fails if an admission policy rewrites the annotations, because later steps rely on them.
+    async fn annotate_claim(
+        &self,
+        claim: &PersistentVolumeClaim,
+        member: &MemberName,
+        annotations: &VolumeAnnotations,
+    ) -> Result<(), PlatformError> {
         if is_annotated(claim, annotations) {
             return Ok(());
         }
+        let write = annotations_write(member, annotations, Some(claim));
+        self.should_send(&write)?;
+        let written = self.patch_annotations(claim, member, annotations).await?;
+        self.record_write(&write, &written).map_or(Ok(()), Err)
+    }
+
+    async fn patch_annotations(
+        &self,
+        claim: &PersistentVolumeClaim,
+        member: &MemberName,
+        annotations: &VolumeAnnotations,
+    ) -> Result<Written, PlatformError> {
         // The observed version is a precondition, so that this never reverts what another operator has written since.
         let mut patch = json!({ "metadata": {
             "uid": claim.uid(),
@@ -321,7 +380,13 @@ impl Kubernetes {
             patch["metadata"]["labels"] = json!(build::claim_labels(&self.name, member));
         }
         let doing = format!("annotate PVC {member}");
-        self.patch::<PersistentVolumeClaim>(&claim.name_any(), &Patch::Merge(&patch), doing).await
+        let written =
+            self.patch::<PersistentVolumeClaim>(&claim.name_any(), &Patch::Merge(&patch), doing).await?;
+        // Only the record must match. A policy may set the common labels.
+        Ok(Written {
+            sent: json!({ "metadata": { "annotations": patch["metadata"]["annotations"] } }),
+            ..written
+        })
     }
 
     async fn release_volume(
@@ -376,30 +441,36 @@ impl Kubernetes {
         if !observed.deleting || !is_done {
             return Ok(());
         }
-        self.set_finalizer(Some(observed.cluster.uid.clone()), false).await
+        self.set_finalizer(Some(observed.cluster.uid.clone()), false).await.map(drop)
     }
 
     /// Adds or removes the finalizer. It reads the KvorumCluster again and patches that version, because other controllers
     /// have finalizers too. Server-side apply would recreate a resource that was deleted in the meantime.
-    async fn set_finalizer(&self, uid: Option<String>, wanted: bool) -> Result<(), PlatformError> {
+    async fn set_finalizer(
+        &self,
+        uid: Option<String>,
+        wanted: bool,
+    ) -> Result<Option<Written>, PlatformError> {
         let clusters = self.api::<KvorumCluster>();
         let cluster = clusters.get_opt(&self.name).await;
         let cluster = cluster.map_err(|error| failed("read the KvorumCluster", error))?;
-        let Some(cluster) = cluster.filter(|cluster| cluster.uid() == uid) else { return Ok(()) };
+        let Some(cluster) = cluster.filter(|cluster| cluster.uid() == uid) else { return Ok(None) };
         let mut finalizers: Vec<_> =
             cluster.finalizers().iter().filter(|finalizer| *finalizer != FINALIZER).cloned().collect();
         if wanted {
             finalizers.push(FINALIZER.to_owned());
         }
         if finalizers == cluster.finalizers() {
-            return Ok(());
+            return Ok(None);
         }
         let patch = json!({ "metadata": {
             "uid": cluster.uid(),
             "resourceVersion": cluster.resource_version(),
             "finalizers": finalizers,
         } });
-        self.patch::<KvorumCluster>(&self.name, &Patch::Merge(&patch), "set the finalizer").await
+        let written =
+            self.patch::<KvorumCluster>(&self.name, &Patch::Merge(&patch), "set the finalizer").await?;
+        Ok(Some(Written { stored: json!({ "metadata": written.stored["metadata"] }), ..written }))
     }
 
     /// Creates or updates an owned resource. Another owner's object with that name stays as it is. It is looked up first,
@@ -409,7 +480,7 @@ impl Kubernetes {
         object: &K,
         exists: bool,
         doing: String,
-    ) -> Result<(), PlatformError> {
+    ) -> Result<Written, PlatformError> {
         let name = object.name_any();
         if exists {
             return self.apply::<K>(&name, object, doing).await;
@@ -431,7 +502,7 @@ impl Kubernetes {
         }
         match self.server.apply_new(self.scope(), &name, object).await {
             Err(kube::Error::Api(status)) if status.is_conflict() => Err(taken()),
-            response => response.map_err(|error| failed(doing, error)),
+            response => Ok(Written::new(object, &response.map_err(|error| failed(doing, error))?)),
         }
     }
 
@@ -440,7 +511,7 @@ impl Kubernetes {
         name: &str,
         object: &(impl Serialize + Debug),
         doing: String,
-    ) -> Result<(), PlatformError> {
+    ) -> Result<Written, PlatformError> {
         self.patch::<K>(name, &Patch::Apply(object), doing).await
     }
 
@@ -449,9 +520,14 @@ impl Kubernetes {
         name: &str,
         patch: &Patch<impl Serialize + Debug>,
         doing: impl Into<String>,
-    ) -> Result<(), PlatformError> {
+    ) -> Result<Written, PlatformError> {
         let response = self.server.patch::<K>(self.scope(), name, patch).await;
-        response.map_err(|error| failed(doing, error))
+        let stored = response.map_err(|error| failed(doing, error))?;
+        let sent = match patch {
+            Patch::Apply(sent) | Patch::Merge(sent) => Some(sent),
+            _ => None,
+        };
+        Ok(Written::new(&sent, &stored))
     }
 
     /// Sets a Pod's role and owner. For any role but [`LEAVING`], server-side apply removes [`LEFT_SERVICE_AT`]. The UID
@@ -462,7 +538,7 @@ impl Kubernetes {
         pod: &Pod,
         role: &str,
         doing: String,
-    ) -> Result<(), PlatformError> {
+    ) -> Result<Written, PlatformError> {
         let name = pod.name_any();
         let owner = build::owner(&self.name, &found.cluster.uid().unwrap_or_default());
         let mut metadata = json!({
@@ -478,15 +554,16 @@ impl Kubernetes {
         self.apply::<Pod>(&name, &patch, doing).await
     }
 
-    /// Creates an object. If one with that name exists, it succeeds only if `is_owned` accepts that one.
+    /// Creates an object, and returns it as it is stored. If one with that name exists, it returns `None` if `is_owned`
+    /// accepts that one, and fails otherwise.
     pub(super) async fn create<K: Object>(
         &self,
         object: &K,
         what: String,
         is_owned: impl Fn(&K) -> bool,
-    ) -> Result<(), PlatformError> {
+    ) -> Result<Option<K>, PlatformError> {
         let error = match self.server.create(self.scope(), object).await {
-            Ok(()) => return Ok(()),
+            Ok(stored) => return Ok(Some(stored)),
             Err(kube::Error::Api(status)) if status.is_already_exists() => {
                 let live = self.api::<K>().get_opt(&object.name_any()).await;
                 match live.map_err(|error| failed(format!("read {what}"), error))? {
@@ -496,7 +573,16 @@ impl Kubernetes {
                             NameTaken { object: what },
                         ));
                     }
-                    _ => return Ok(()),
+                    // The operator would never see it, and would create it again at once.
+                    Some(live) if live.cluster_name() != object.cluster_name() => {
+                        let cause = format!(
+                            "it exists without the label {CLUSTER_LABEL}={}; restore that label, and exempt it \
+                             from any admission policy that rewrites the label",
+                            self.name
+                        );
+                        return Err(PlatformError::new(format!("create {what}"), cause));
+                    }
+                    _ => return Ok(None),
                 }
             }
             Err(error) => error,

@@ -19,6 +19,7 @@ pub(super) async fn publish(
 ) -> Result<(), PlatformError> {
     Box::pin(platform.sync_secret_owners(found)).await;
     write_report(platform, report, &found.cluster).await?;
+    platform.rewrites.lock().sweep();
     platform.request_resync(found).await;
     platform.remove_finalizer_if_done(observed).await
 }

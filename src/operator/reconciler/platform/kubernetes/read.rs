@@ -10,9 +10,12 @@ use kube::api::ListParams;
 use kvorum_api::KvorumCluster;
 use kvorum_planner::names::{CLUSTER_LABEL, MemberName, PREDECESSOR_CLAIM, discovery_name};
 use kvorum_planner::observed::DeclaredStorage;
+use kvorum_planner::rewrites::Verdict;
 use kvorum_planner::space;
+use kvorum_planner::validate::bytes;
 
 use super::cache::Freshness;
+use super::drift_writes::size_write;
 use super::{Found, Kubernetes, Object, failed, volumes};
 use crate::build;
 use crate::platform::PlatformError;
@@ -49,14 +52,14 @@ impl Kubernetes {
         let bound = in_use.values().filter(|claim| volumes::was_bound(claim));
         let requested = bound.filter_map(|claim| volumes::requested(claim)).fold(0.0, f64::max);
         let capacity = in_use.values().filter_map(|claim| volumes::size(claim)).fold(requested, f64::min);
-        let declared_storage =
-            kvorum_planner::validate::bytes(&cluster.spec.storage.size).map(|size| DeclaredStorage {
-                size_bytes: size as u64,
-                default_quota_bytes: build::default_quota_bytes(size, build::Values::of(&cluster)),
-            });
+        let declared_storage = bytes(&cluster.spec.storage.size).map(|size| DeclaredStorage {
+            size_bytes: size as u64,
+            default_quota_bytes: build::default_quota_bytes(size, build::Values::of(&cluster)),
+        });
         space::apply(&mut cluster.spec.storage, cluster.status.as_ref(), requested, capacity);
         let topology = self.read_volume_nodes(&cluster, &pods, &in_use).await?;
-        let classes = self.read_classes(&cluster, &pods, &in_use).await?;
+        let mut classes = self.read_classes(&cluster, &pods, &in_use).await?;
+        classes.rejected_sizes.extend(self.rewritten_sizes(&in_use, &cluster.spec.storage.size));
         self.log_forbidden_once(topology.forbidden.as_ref().or(classes.forbidden.as_ref()));
         Ok(Found {
             discovery: self.discovery_pod(&cluster, &services).await?,
@@ -74,6 +77,17 @@ impl Kubernetes {
             services,
             budgets,
         })
+    }
+
+    /// Returns the expansions that an admission policy has reduced, each with its message.
+    fn rewritten_sizes(&self, claims: &volumes::Claims<'_>, size: &str) -> Vec<(String, String)> {
+        let too_small = claims.iter().filter(|(_, claim)| volumes::requested(claim) < bytes(size));
+        let writes = too_small.map(|(member, claim)| size_write(member, size, Some(*claim)));
+        let skipped = writes.filter_map(|write| match self.check_write(&write) {
+            Verdict::Skip(message) => Some((write.name, message)),
+            Verdict::Send | Verdict::Fail(_) => None,
+        });
+        skipped.collect()
     }
 
     /// Compares `found` with recent lists, which also updates the cache.

@@ -12,8 +12,10 @@ use kube::api::Patch;
 use kvorum_core::types::MemberId;
 use kvorum_planner::observed::Observed;
 use kvorum_planner::pod_status::{self, node, scheduled_at};
+use kvorum_planner::rewrites::Verdict;
 use serde_json::json;
 
+use super::rewrites::{Written, optional};
 use super::{Found, Kubernetes, failed};
 use crate::build::hints::has_hints_volume;
 use crate::platform::chain;
@@ -70,8 +72,12 @@ impl Kubernetes {
     async fn resync(&self, pod: &Pod, now: Timestamp) {
         let patch = json!({ "metadata": { "uid": pod.uid(), "annotations": { TRIED_AGAIN_AT: now } } });
         let name = pod.name_any();
+        let write = optional(format!("resync request of Pod {name}"), format!("Pod {name}"), &(), Some(pod));
+        if self.check_write(&write) != Verdict::Send {
+            return;
+        }
         match self.server.patch::<Pod>(self.scope(), &name, &Patch::Merge(&patch)).await {
-            Ok(()) => {}
+            Ok(stored) => drop(self.record_write(&write, &Written::new(&patch, &stored))),
             Err(kube::Error::Api(status)) if status.is_not_found() || status.is_conflict() => {}
             // The kubelet retries by itself after its backoff.
             Err(error) => {

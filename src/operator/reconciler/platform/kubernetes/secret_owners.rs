@@ -20,8 +20,10 @@ use kvorum_api::KvorumCluster;
 use kvorum_planner::connection::is_reserved;
 use kvorum_planner::names::{CLUSTER_LABEL, PROTECTED_LABEL};
 use parking_lot::Mutex;
+use serde_json::json;
 
 use super::api_server::post_params;
+use super::rewrites::{Written, optional};
 use super::{Found, Kubernetes, failed};
 use crate::build;
 use crate::platform::{PlatformError, chain};
@@ -89,6 +91,16 @@ impl Kubernetes {
         if desired == secret.metadata {
             return Ok(());
         }
+        let protected = desired.labels.as_ref().and_then(|labels| labels.get(PROTECTED_LABEL));
+        let sent = json!({ "metadata": {
+            "ownerReferences": desired.owner_references,
+            "labels": { PROTECTED_LABEL: protected },
+        } });
+        let write =
+            optional(format!("owners of Secret {name}"), format!("Secret {name}"), &sent, Some(&secret));
+        if !self.should_send(&write)? {
+            return Ok(());
+        }
         let uid = found.cluster.uid().unwrap_or_default();
         if has_owner(&desired, &uid) && !has_owner(&secret.metadata, &uid) {
             self.check_can_adopt(found).await?;
@@ -98,7 +110,9 @@ impl Kubernetes {
         let api = self.server.api::<Secret>(Some(&self.namespace));
         let written = api.replace(name, &post_params(), &secret).await;
         self.secret_cache().evict(name);
-        written.map(drop).map_err(|error| failed(format!("update the owners of Secret {name}"), error))
+        let stored = written.map_err(|error| failed(format!("update the owners of Secret {name}"), error))?;
+        self.record_write(&write, &Written::new(&sent, &stored));
+        Ok(())
     }
 }
 

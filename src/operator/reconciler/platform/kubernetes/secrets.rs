@@ -1,7 +1,7 @@
 //! Reads and writes Secrets. A write never replaces a Secret that the operator did not create, unless it is in
 //! another namespace and its annotation asks for that.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use k8s_openapi::ByteString;
@@ -10,11 +10,13 @@ use kube::ResourceExt;
 use kube::api::{DeleteParams, ObjectMeta, Patch, Preconditions};
 use kvorum_planner::connection::{ACCEPT_FROM, is_reserved};
 use kvorum_planner::observed::Identity;
+use kvorum_planner::rewrites::Write;
 use parking_lot::Mutex;
 use serde_json::json;
 
 use super::api_server::post_params;
 use super::cache::Freshness;
+use super::rewrites::{Written, optional};
 use super::secret_cache::SecretCache;
 use super::secret_owners::{has_owner, set_controller};
 use super::{Kubernetes, failed};
@@ -36,7 +38,21 @@ fn convert(secret: core::Secret, managed: bool) -> Secret {
     }
 }
 
+fn data_write(name: &str, data: Option<&BTreeMap<String, ByteString>>, live: Option<&core::Secret>) -> Write {
+    let object = format!("Secret {name}");
+    optional(object.clone(), object, &data, live)
+}
+
 impl Kubernetes {
+    /// Reports rewritten data in this reconcile, so that a restarted operator does not withdraw and repeat its Warning.
+    fn record_data_write(&self, write: &Write, sent: &core::Secret, stored: &core::Secret) {
+        let fields = json!({ "metadata": { "ownerReferences": sent.owner_references() }, "data": sent.data });
+        self.record_write(write, &Written::new(&fields, stored));
+        if sent.data.iter().flatten().ne(stored.data.iter().flatten()) {
+            self.rewrites.lock().confirm(&write.name);
+        }
+    }
+
     pub(super) fn secret_cache(&self) -> &SecretCache {
         self.secrets.get_or_init(|| self.server.secret_cache(&self.namespace))
     }
@@ -95,12 +111,18 @@ impl Kubernetes {
         let secret = self.consenting_secret(namespace, name).await?;
         let mut secret =
             secret.ok_or_else(|| PlatformError::new(&doing, "it no longer accepts this cluster"))?;
-        secret.data = Some(data.into_iter().map(|(key, value)| (key, ByteString(value))).collect());
+        let data = Some(data.into_iter().map(|(key, value)| (key, ByteString(value))).collect());
+        let write = data_write(&format!("{namespace}/{name}"), data.as_ref(), Some(&secret));
+        if !self.should_send(&write)? {
+            return Ok(());
+        }
+        secret.data = data;
         secret.metadata.resource_version = Some(previous.version.clone());
         let written =
             self.server.api::<core::Secret>(Some(namespace)).replace(name, &post_params(), &secret).await;
         self.server.secret_cache(namespace).evict(name);
-        written.map_err(|error| failed(doing, error))?;
+        let written = written.map_err(|error| failed(doing, error))?;
+        self.record_data_write(&write, &secret, &written);
         tracing::info!(
             namespace = self.namespace,
             name = self.name,
@@ -110,12 +132,14 @@ impl Kubernetes {
         Ok(())
     }
 
-    /// Goes by labels, because orphaning and restoring from a backup remove owner references.
+    /// Goes by labels, because orphaning and restoring from a backup remove owner references. The owner counts
+    /// too, because an admission policy may set the label `managed-by`.
     pub(super) fn manages(&self, object: &impl ResourceExt) -> bool {
         let expected = build::labels(&self.name);
-        [CLUSTER_LABEL, "app.kubernetes.io/managed-by"]
-            .iter()
-            .all(|label| object.labels().get(*label) == expected.get(*label))
+        let has = |label: &str| object.labels().get(label) == expected.get(label);
+        let mut owners = object.owner_references().iter();
+        let is_owned = owners.any(|owner| *owner == build::owner(&self.name, &owner.uid));
+        has(CLUSTER_LABEL) && (has("app.kubernetes.io/managed-by") || is_owned)
     }
 
     pub(super) fn owned_metadata(&self, owner: &Identity, name: &str) -> ObjectMeta {
@@ -154,29 +178,38 @@ impl Kubernetes {
         let type_ = (is_reserved(&self.name, name) && data.contains_key("tls.key"))
             .then(|| "kubernetes.io/tls".to_owned());
         let data = Some(data.into_iter().map(|(key, value)| (key, ByteString(value))).collect());
-        let written = match previous {
+        let (write, secret, written) = match previous {
             None => {
+                let write = data_write(name, data.as_ref(), None);
                 let secret = core::Secret {
                     metadata: self.owned_metadata(owner, name),
                     type_,
                     data,
                     ..Default::default()
                 };
-                api.create(&post_params(), &secret).await
+                let written = api.create(&post_params(), &secret).await;
+                (write, secret, written)
             }
             Some(previous) => {
                 previous.require_managed(name)?;
                 let deleted = || PlatformError::new(format!("write Secret {name}"), "it was deleted");
                 let mut secret = self.secret_object(name).await?.ok_or_else(deleted)?;
-                if !self.adopt(owner, &mut secret).await? && is_unchanged {
+                if is_unchanged && has_owner(&secret.metadata, &owner.uid) {
                     return Ok(());
                 }
+                let write = data_write(name, data.as_ref(), Some(&secret));
+                if !self.should_send(&write)? {
+                    return Ok(());
+                }
+                self.adopt(owner, &mut secret).await?;
                 (secret.data, secret.metadata.resource_version) = (data, Some(previous.version.clone()));
-                api.replace(name, &post_params(), &secret).await
+                let written = api.replace(name, &post_params(), &secret).await;
+                (write, secret, written)
             }
         };
         self.secret_cache().evict(name);
         let written = written.map_err(|error| failed(format!("write Secret {name}"), error))?;
+        self.record_data_write(&write, &secret, &written);
         tracing::info!(namespace = self.namespace, name = self.name, secret = name, "wrote Secret");
         self.note_credential(&written);
         self.refresh_mounts(name, &written.resource_version().unwrap_or_default()).await;

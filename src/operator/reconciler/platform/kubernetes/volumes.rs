@@ -20,6 +20,9 @@ const RESIZE_FAILED: &[&str] = &["ControllerResizeError", "NodeResizeError"];
 /// A driver with online expansion resizes the file system at the kubelet's next sync.
 const ONLINE_RESIZE_TIME: SignedDuration = SignedDuration::from_mins(2);
 
+/// The start of every [`expansion_name`].
+pub(super) const EXPANSION: &str = "size of PVC";
+
 pub(super) type Claims<'a> = BTreeMap<&'a MemberName, &'a PersistentVolumeClaim>;
 
 /// The StorageClasses of the PVCs that are too small or cannot be bound.
@@ -89,7 +92,7 @@ pub(super) fn is_smaller(claim: &PersistentVolumeClaim, spec: &KvorumClusterSpec
 
 /// Names the request to expand a PVC, for messages and as the key of its rejection.
 pub(super) fn expansion_name(claim: &str, size: &str) -> String {
-    format!("size of PVC {claim} to {size}")
+    format!("{EXPANSION} {claim} to {size}")
 }
 
 /// Returns the state of the PVC's expansion, or `None` if it is large enough.
