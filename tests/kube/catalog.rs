@@ -114,6 +114,7 @@ const STANDALONE: &[(&str, &str, Standalone)] = &[
     ("mistakes", "protected-namespace", crate::adoption::protected_namespace),
     ("mistakes", "protected-volumes", crate::deletion::protected_volumes),
     ("mistakes", "protected-credentials", crate::deletion::protected_credentials),
+    ("mistakes", "mutating-policy", crate::rewrites::mutating_policy),
     ("outages", "api-restart-unprotected", crate::deletion::api_restart),
     ("platform", "storage-resizes", crate::growth::restart_and_shrink),
     ("platform", "lower-memory", crate::limits::lower_memory),

@@ -49,6 +49,7 @@ mod production;
 mod prometheus;
 mod recovery;
 mod restores;
+mod rewrites;
 mod room;
 mod scenes;
 mod sections;
@@ -58,6 +59,7 @@ mod stored;
 mod tls;
 mod upgrade;
 mod walk_through;
+mod webhook;
 mod witness;
 mod writers;
 
