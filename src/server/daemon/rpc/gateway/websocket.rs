@@ -2,6 +2,7 @@
 //!
 //! axum validates the handshake, but its socket cannot send fragments, so this module uses tungstenite's.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use axum::extract::{FromRequestParts, Request};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures::stream::{self, SplitSink, SplitStream};
-use futures::{SinkExt, StreamExt};
+use futures::{SinkExt, Stream, StreamExt};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
@@ -35,6 +36,8 @@ use crate::rpc::pipeline::observe::Origin;
 const BEARER: &str = "Bearer";
 /// Requests are small, and the default would cost each idle watch 128 KiB.
 const READ_BUFFER_BYTES: usize = 4096;
+/// tungstenite buffers a pong for each ping that it reads, so reading pauses while this many have not been flushed.
+const UNSENT_PONGS_MAX: usize = 64;
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 type WebSocket = WebSocketStream<TokioIo<Upgraded>>;
@@ -108,13 +111,14 @@ async fn serve(gateway: Arc<Gateway>, route: &'static Route, metadata: Metadata,
     let (mut sink, mut source) = socket.split();
     let (requests, chunks) = mpsc::channel(1);
     let input = gateway.input(route, &metadata, ReceiverStream::new(chunks).map(Ok).boxed(), None);
-    let respond = async { send(&mut sink, call(&gateway, route, metadata, input).await).await };
+    let (pongs, unsent_pongs) = mpsc::channel(UNSENT_PONGS_MAX);
+    let pieces = stream::once(call(&gateway, route, metadata, input)).flatten();
     let (code, reason) = tokio::select! {
-        result = respond => match result {
+        result = send(&mut sink, pieces, unsent_pongs) => match result {
             Ok(()) => (CloseCode::Normal, String::new()),
             Err(status) => (CloseCode::Error, format!("the response broke off with code {}", i32::from(status.code()))),
         },
-        result = receive(&mut source, requests) => match result {
+        result = receive(&mut source, requests, pongs) => match result {
             Ok(()) => (CloseCode::Normal, String::new()),
             Err(_) => (CloseCode::Policy, format!("send valid messages of at most {} bytes", bytes_max(&gateway))),
         },
@@ -144,10 +148,23 @@ async fn call(gateway: &Gateway, route: &'static Route, metadata: Metadata, mut 
     with_error_message(pieces, Envelope::of(&route.method))
 }
 
-/// Sends each piece as a frame until the client has gone. Fails if a message breaks off.
-async fn send(sink: &mut SplitSink<WebSocket, Message>, mut pieces: Pieces) -> Result<(), Status> {
+/// Sends each piece as a frame, and flushes the pongs, until the client has gone. Fails if a message breaks off.
+async fn send(
+    sink: &mut SplitSink<WebSocket, Message>,
+    pieces: impl Stream<Item = Result<JsonPiece, Status>>,
+    mut unsent_pongs: mpsc::Receiver<()>,
+) -> Result<(), Status> {
+    let mut pieces = pin!(pieces);
     let mut kind = Data::Text;
-    while let Some(JsonPiece { mut json, ends_message }) = pieces.next().await.transpose()? {
+    loop {
+        // A blocked flush must not suspend the call, which may hold a turn that other calls wait for.
+        let flush_pongs =
+            async { while unsent_pongs.recv().await.is_some() && sink.flush().await.is_ok() {} };
+        let piece = tokio::select! {
+            piece = pieces.next() => piece.transpose()?,
+            () = flush_pongs => break,
+        };
+        let Some(JsonPiece { mut json, ends_message }) = piece else { break };
         if ends_message {
             json.truncate(json.trim_ascii_end().len());
         }
@@ -163,11 +180,14 @@ async fn send(sink: &mut SplitSink<WebSocket, Message>, mut pieces: Pieces) -> R
 async fn receive(
     source: &mut SplitStream<WebSocket>,
     requests: mpsc::Sender<Bytes>,
+    pongs: mpsc::Sender<()>,
 ) -> Result<(), tungstenite::Error> {
     while let Some(message) = source.next().await.transpose()? {
-        if matches!(message, Message::Text(_) | Message::Binary(_)) {
+        match message {
             // If the call takes no more input, reading continues for pings and the close frame.
-            let _ = requests.send(message.into_data()).await;
+            Message::Text(_) | Message::Binary(_) => _ = requests.send(message.into_data()).await,
+            Message::Ping(_) => _ = pongs.send(()).await,
+            Message::Pong(_) | Message::Close(_) | Message::Frame(_) => {}
         }
     }
     Ok(())
