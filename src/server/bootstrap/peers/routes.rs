@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use axum::extract::{Path, RawQuery, State};
+use axum::extract::{DefaultBodyLimit, Path, RawQuery, State};
 use axum::http::{HeaderName, HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{any, get, post};
@@ -19,9 +19,12 @@ use crate::peers::wire::{
 };
 use crate::status::local_member::LocalMember;
 
+/// Far above any handshake. A body is read whole, and anyone may send one.
+const HELLO_BYTES_MAX: usize = 64 << 10;
+
 pub(crate) fn peer(local: Arc<LocalMember>) -> Router {
     Router::new()
-        .route(HELLO_PATH, post(hello))
+        .route(HELLO_PATH, post(hello).layer(DefaultBodyLimit::max(HELLO_BYTES_MAX)))
         .route(OWN_STATE_PATH, get(own_state))
         .route(MEMBERS_PATH, any(members))
         .with_state(local)

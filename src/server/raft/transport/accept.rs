@@ -11,10 +11,11 @@ use kvorum_state::apply::{INCARNATION_FEATURE_LEVEL, State};
 use kvorum_telemetry::metrics::{Metrics, PeerMetrics};
 use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, WriteHalf};
+use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::dial::{Dialer, Identity};
-use super::frame::{FrameReader, FrameWriter};
+use super::frame::{Frame, FrameReader, FrameWriter};
 use super::message::{ANY_MEMBER, Greeting, Hello, Link, PREFACE, Welcome, find_too_old};
 use super::peers::Peers;
 use super::placement::{Event, Sighting};
@@ -26,6 +27,10 @@ use crate::timing::Timing;
 
 /// Bounds [`Acceptor::logged_epochs`]. A real cluster has far fewer members.
 const LOGGED_EPOCHS_MAX: usize = 1000;
+/// A handshake with the most leaderships and directories has 37 KiB beside its URLs.
+const HELLO_BYTES_MAX: usize = 64 << 10;
+/// A connection that has not sent its handshake is closed once this many newer ones have arrived.
+const PENDING_HELLOS_MAX: u64 = 128;
 
 pub(crate) struct Acceptor {
     pub identity: Identity,
@@ -37,6 +42,8 @@ pub(crate) struct Acceptor {
     pub host: Host,
     /// The members of other epochs whose refusal has been logged.
     pub logged_epochs: Mutex<Vec<(MemberId, Epoch)>>,
+    /// Counts the connections.
+    pub arrivals: watch::Sender<u64>,
 }
 
 /// A connection that has passed the handshake.
@@ -59,7 +66,7 @@ impl Acceptor {
         }
         let (reader, mut writer) = tokio::io::split(stream);
         let mut reader = FrameReader::new(reader);
-        let hello = match Hello::get(timeout(self.timing.dial_timeout(), reader.next()).await??) {
+        let hello = match Hello::get(self.read_hello(&mut reader).await?) {
             Ok(hello) => hello,
             Err(error) => {
                 // This member dials that peer too, and reports it then.
@@ -98,6 +105,20 @@ impl Acceptor {
         let reader = reader.counted_by(metrics.received_bytes.clone());
         let writer = FrameWriter::new(writer).counted_by(metrics.sent_bytes.clone());
         Ok(Some(Accepted { hello, is_away: found.sighting.is_away, reader, writer, metrics }))
+    }
+
+    /// The dialer may be a stranger, so this bounds the size of the frame and the connections that wait here.
+    async fn read_hello(&self, reader: &mut FrameReader) -> io::Result<Frame> {
+        self.arrivals.send_modify(|count| *count += 1);
+        let mut arrivals = self.arrivals.subscribe();
+        let displaced_at = *arrivals.borrow() + PENDING_HELLOS_MAX;
+        tokio::select! {
+            biased;
+            frame = timeout(self.timing.dial_timeout(), reader.next_up_to(HELLO_BYTES_MAX)) => frame?,
+            _ = arrivals.wait_for(|count| *count >= displaced_at) => {
+                Err(io::Error::other(format!("{PENDING_HELLOS_MAX} newer connections have arrived before the handshake")))
+            }
+        }
     }
 
     async fn greet(&self, welcome: Welcome, writer: &mut WriteHalf<PeerStream>) -> io::Result<()> {

@@ -96,8 +96,13 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     /// # Errors
     /// `UnexpectedEof` if the peer has closed the connection, even between frames.
     pub(crate) async fn next(&mut self) -> io::Result<Frame> {
+        self.next_up_to(LENGTH_MAX).await
+    }
+
+    /// Like [`Self::next`], but fails before it buffers a frame that is longer than `length_max`.
+    pub(crate) async fn next_up_to(&mut self, length_max: usize) -> io::Result<Frame> {
         loop {
-            if let Some(frame) = self.take_buffered()? {
+            if let Some(frame) = self.take_buffered(length_max)? {
                 return Ok(frame);
             }
             self.fill().await?;
@@ -107,7 +112,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     /// Like [`Self::next`], but fails with `TimedOut` if no byte arrives for `silence`.
     pub(crate) async fn next_unless_silent(&mut self, silence: Duration) -> io::Result<Frame> {
         loop {
-            if let Some(frame) = self.take_buffered()? {
+            if let Some(frame) = self.take_buffered(LENGTH_MAX)? {
                 return Ok(frame);
             }
             tokio::time::timeout(silence, self.fill()).await??;
@@ -133,14 +138,14 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     }
 
     /// Returns the next frame if it is completely in the buffer.
-    fn take_buffered(&mut self) -> io::Result<Option<Frame>> {
+    fn take_buffered(&mut self, length_max: usize) -> io::Result<Option<Frame>> {
         let Some(length) = self.buffer.first_chunk().map(|length| u32::from_le_bytes(*length) as usize)
         else {
             return Ok(None);
         };
-        if !(HEADER_BYTES..=LENGTH_MAX).contains(&length) {
+        if !(HEADER_BYTES..=length_max).contains(&length) {
             return Err(invalid_data(format!(
-                "invalid frame length {length}: must be {HEADER_BYTES} to {LENGTH_MAX} bytes"
+                "invalid frame length {length}: must be {HEADER_BYTES} to {length_max} bytes"
             )));
         }
         if self.buffer.len() < 4 + length {

@@ -1,6 +1,6 @@
 //! What members ask each other on the peer port, and etcd's own question beside it.
 
-use axum::extract::{Path, State};
+use axum::extract::{DefaultBodyLimit, Path, State};
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{any, get, post};
@@ -16,6 +16,8 @@ use super::Checker;
 use super::verdict::{Data, HashRequest};
 
 pub(super) const CHECK_PATH: &str = "/kvorum/data/look";
+/// The request holds one revision.
+const HASH_KV_BYTES_MAX: usize = 4 << 10;
 
 /// Where a member is asked.
 pub(super) fn path(request: HashRequest) -> String {
@@ -26,7 +28,7 @@ pub(in crate::server) fn peer(checker: Checker) -> Router {
     Router::new()
         .route("/kvorum/data/{revision}/{applied}", get(data))
         .route(CHECK_PATH, post(look))
-        .route("/members/hashkv", any(hash_kv))
+        .route("/members/hashkv", any(hash_kv).layer(DefaultBodyLimit::max(HASH_KV_BYTES_MAX)))
         .with_state(checker)
 }
 

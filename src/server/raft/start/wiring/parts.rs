@@ -317,6 +317,7 @@ impl Builder {
                 metrics: self.metrics.clone(),
                 host: self.tasks.host.clone(),
                 logged_epochs: Default::default(),
+                arrivals: Default::default(),
             },
             state: self.state.clone(),
             applied_membership: self.applied_membership.clone(),
