@@ -1,6 +1,9 @@
 //! Streaming RPCs. A stream stays on one endpoint, and ends if that connection breaks.
 
-use futures::FutureExt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+use futures::{FutureExt, StreamExt};
 use http::uri::PathAndQuery;
 use kvorum_proto::{etcdserverpb as pb, v3electionpb};
 use prost::Message;
@@ -36,18 +39,25 @@ impl<A> ResponseStream<A> {
 #[derive(Debug)]
 pub(super) struct Duplex<Q, A> {
     requests: mpsc::UnboundedSender<Q>,
+    /// The length of that queue.
+    unsent: Arc<AtomicUsize>,
     pub responses: ResponseStream<A>,
 }
 
 impl<Q, A> Duplex<Q, A> {
     /// Queues a request. If the stream has ended, the request is dropped and `responses` reports why.
     pub(super) fn send(&self, request: Q) {
+        self.unsent.fetch_add(1, Relaxed);
         let _ = self.requests.send(request);
+    }
+
+    pub(super) fn unsent_requests(&self) -> usize {
+        self.unsent.load(Relaxed)
     }
 
     /// Ends the requests, and waits until the server has completed the call.
     pub(super) async fn finish(self) {
-        let Duplex { requests, mut responses } = self;
+        let Duplex { requests, mut responses, .. } = self;
         drop(requests);
         while let Some(Ok(_)) = responses.next().await {}
     }
@@ -119,9 +129,13 @@ impl Client {
         let (requests, outgoing) = mpsc::unbounded_channel();
         // etcd sends the response headers only after the first request.
         let _ = requests.send(first);
-        let mut request = tonic::Request::new(UnboundedReceiverStream::new(outgoing));
+        let unsent = Arc::new(AtomicUsize::new(1));
+        let counter = unsent.clone();
+        let outgoing =
+            UnboundedReceiverStream::new(outgoing).inspect(move |_| _ = counter.fetch_sub(1, Relaxed));
+        let mut request = tonic::Request::new(outgoing);
         request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
-        Ok(Duplex { requests, responses: self.stream_at(endpoint, path, request).await? })
+        Ok(Duplex { requests, unsent, responses: self.stream_at(endpoint, path, request).await? })
     }
 
     async fn stream_at<Q, A>(

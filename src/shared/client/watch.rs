@@ -46,6 +46,11 @@ impl WatchStream {
         self.send(RequestUnion::ProgressRequest(pb::WatchProgressRequest {}));
     }
 
+    /// Returns how many requests wait for the member to read them.
+    pub fn unsent_requests(&self) -> usize {
+        self.0.unsent_requests()
+    }
+
     /// The next response; `None` when the member closed the stream in order.
     pub async fn next(&mut self) -> Option<Result<pb::WatchResponse, Error>> {
         self.0.responses.next().await

@@ -46,6 +46,8 @@ use crate::rpc::wire::refusals::RefusalCause;
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a promoted member waits for the source's last progress response.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(250);
+/// While the source has not read this many requests, flow control slows the client.
+const UNSENT_REQUESTS_MAX: usize = 1024;
 /// The watch ID of a response that concerns no watcher, or all of them.
 const NO_WATCHER: i64 = -1;
 /// The refusals of a watcher that concern this member's token, not the client.
@@ -197,7 +199,12 @@ impl Relay {
                 continue;
             }
             // The source responds to creations in order and names no request, so only one is in flight.
-            let takes_requests = !self.is_half_closed && self.watchers.creating.is_none();
+            let takes_requests = !self.is_half_closed
+                && self.watchers.creating.is_none()
+                && self
+                    .upstream
+                    .as_ref()
+                    .is_none_or(|upstream| upstream.unsent_requests() < UNSENT_REQUESTS_MAX);
             tokio::select! {
                 response = receive(&mut self.upstream) => self.accept(response),
                 request = self.call.message.next(), if takes_requests => self.handle(route, request).await?,
