@@ -18,7 +18,7 @@ mod wire;
 
 pub use self::limits::Limits;
 pub(crate) use self::limits::memory::{
-    CALL_BYTES, connections_max, footprint, pressure, socket_buffer_bytes, stream_window_bytes,
+    CALL_BYTES, connections_max, footprint, pressure, socket_buffer_bytes, stream_window_bytes, streams_max,
     unmetered_bytes_max,
 };
 pub(crate) use self::limits::reads::FRAME_BYTES;

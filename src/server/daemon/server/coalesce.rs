@@ -140,6 +140,8 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Coalescing<S> {
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let mut this = self.0.lock();
+        // Also without a write, so that `backlog` limits the frames that one poll reads.
+        this.needs_flush = this.is_http2 == Some(true);
         if this.needs_flush { Poll::Ready(Ok(())) } else { this.poll_flush(cx) }
     }
 

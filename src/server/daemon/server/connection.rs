@@ -15,6 +15,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Sleep, sleep};
 
 use super::authority::{AuthorityFilter, PREFACE};
+use super::backlog::Backlog;
 use super::header_timer::HeaderTimer;
 use super::overload::Client;
 use crate::rpc::pressure::{self, Pacer};
@@ -41,6 +42,7 @@ pub(super) struct Connection {
     /// Bytes that were taken from the stream before it was served.
     received: Bytes,
     filter: AuthorityFilter,
+    backlog: Backlog,
     /// hyper has no timeout while it waits for these bytes.
     preface_bytes_left: usize,
     is_protocol_known: bool,
@@ -75,6 +77,7 @@ impl Connection {
         timeout: Duration,
         unsent_bytes_max: u32,
         header_bytes_max: u32,
+        streams_max: u32,
     ) -> Connection {
         let socket = descriptor(&stream);
         let socket = SockRef::from(&socket);
@@ -88,6 +91,7 @@ impl Connection {
             stream,
             received,
             filter: AuthorityFilter::new(header_bytes_max),
+            backlog: Backlog::new(streams_max),
             preface_bytes_left: PREFACE.len(),
             is_protocol_known: false,
             deadline,
@@ -110,6 +114,8 @@ impl Connection {
     fn report_socket_bytes(&self) {
         let unsent_bytes = if self.is_write_blocked { self.blocked_bytes } else { 0 };
         self.slot.client.footprint.set_socket_bytes(unsent_bytes + self.paused_bytes);
+        let unanswered_frames = if self.is_write_blocked { self.backlog.frames() } else { 0 };
+        self.slot.client.footprint.set_unanswered_frames(unanswered_frames);
     }
 
     fn finish_write(
@@ -121,14 +127,17 @@ impl Connection {
         self.report_socket_bytes();
         if let Poll::Ready(Ok(bytes)) = written {
             self.slot.client.footprint.count_moved(bytes);
+            self.backlog.count_written(bytes);
         }
         self.slot.client.check(cx, written)
     }
 
-    /// Reads at the pace that memory allows, counts the bytes, and enforces the deadline for the first ones.
+    /// Reads at the pace that the backlog and memory allow, counts the bytes, and enforces the deadline for the first ones.
     fn poll_metered(&mut self, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let filled = buf.filled().len();
-        let read = if self.slot.is_paced && self.pacer.poll_ready(cx).is_pending() {
+        let is_paused = self.backlog.poll_ready(cx, self.slot.client.footprint.calls()).is_pending()
+            || (self.slot.is_paced && self.pacer.poll_ready(cx).is_pending());
+        let read = if is_paused {
             self.paused_bytes = rustix::io::ioctl_fionread(descriptor(&self.stream)).unwrap_or(0) as usize;
             Poll::Pending
         } else {
@@ -230,6 +239,7 @@ impl AsyncRead for Connection {
             }
             this.header_timer.note_input();
             let passed = this.filter.push(input)?;
+            this.backlog.count_read(this.filter.take_frames());
             this.slot.client.footprint.count_small_frames(this.filter.take_small_frames());
             buf.set_filled(filled + passed);
             // An empty read would mean the end of the stream.
@@ -261,6 +271,9 @@ impl AsyncWrite for Connection {
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let flushed = Pin::new(&mut self.stream).poll_flush(cx);
+        if flushed.is_ready() {
+            self.backlog.clear();
+        }
         // TLS accepts a write into its own buffer, so it is the flush that blocks.
         if self.stream.is_tls() {
             self.is_write_blocked = flushed.is_pending();

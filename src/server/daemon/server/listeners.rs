@@ -1,6 +1,7 @@
 //! The client, peer and metrics listeners, and the routes that they serve in each phase of a member's life.
 
 use std::io;
+use std::num::NonZero;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -149,7 +150,7 @@ impl Ports {
             };
             let port = PeerPort {
                 stage: self.peer.clone(),
-                http: http_options(config),
+                http: auxiliary_http_options(config),
                 raft: Arc::clone(&self.raft),
                 pool: self.peers.clone(),
                 handshakes: handshakes("peer", binding, acceptor, limits, metrics)?,
@@ -167,30 +168,27 @@ impl Ports {
         metrics: &Metrics,
     ) -> io::Result<()> {
         let probes = Stage::new(health::metrics_routes(self.facts.clone(), metrics.clone()), Versions::Any);
-        let listen = |endpoint, urls, stage: &Stage, pool: &Pool| {
+        let listen = |endpoint, urls, stage: &Stage, http: Http, pool: &Pool| {
             let mut addresses = Vec::new();
             for binding in Binding::group(urls) {
                 let handshakes = handshakes(endpoint, &binding, acceptor, HandshakeLimits::DEFAULT, metrics)?;
                 let listener = Listener::bind(&binding.url, config.socket)?;
                 addresses.push((listener.address(), binding));
-                pool.tracker.spawn(port::serve(
-                    listener,
-                    handshakes,
-                    stage.clone(),
-                    http_options(config),
-                    pool.clone(),
-                ));
+                pool.tracker.spawn(port::serve(listener, handshakes, stage.clone(), http, pool.clone()));
             }
             io::Result::Ok(addresses)
         };
-        self.client_addresses = listen("client", &config.listen.client, &self.client, &self.clients)?;
+        let http = http_options(config);
+        self.client_addresses = listen("client", &config.listen.client, &self.client, http, &self.clients)?;
         self.client_addresses.extend(listen(
             "client",
             &config.listen.client_http,
             &self.client_http,
+            http,
             &self.clients,
         )?);
-        listen("metrics", &config.listen.metrics, &probes, &self.probes).map(drop)
+        listen("metrics", &config.listen.metrics, &probes, auxiliary_http_options(config), &self.probes)
+            .map(drop)
     }
 
     /// Starts serving Raft and gRPC. Most calls are refused until the member is ready.
@@ -332,13 +330,20 @@ fn compaction(config: &Config) -> rpc::Compaction {
 }
 
 fn http_options(config: &Config) -> Http {
+    let streams_max = NonZero::new(config.max_concurrent_streams).map_or(u32::MAX, NonZero::get);
     Http {
-        streams_max: config.max_concurrent_streams,
+        streams_max: streams_max.min(rpc::streams_max(config.buffer_memory_bytes)),
         memory_bytes: request_memory_bytes(config),
         request_bytes_max: config.max_request_bytes,
         keepalive: config.keepalive,
         header_timeout: HEADER_TIMEOUT,
     }
+}
+
+/// Returns the options of the peer and metrics ports, which serve no gRPC.
+fn auxiliary_http_options(config: &Config) -> Http {
+    let http = http_options(config);
+    Http { streams_max: http.streams_max.min(port::UNBUDGETED_CALLS_MAX), ..http }
 }
 
 fn handshakes(

@@ -5,6 +5,7 @@
 
 mod api_threads;
 mod authority;
+mod backlog;
 mod coalesce;
 mod compactor;
 mod early_compaction;

@@ -9,6 +9,7 @@ use arc_swap::ArcSwap;
 use axum::Router;
 use axum::body::Body;
 use bytes::BytesMut;
+use futures::future::OptionFuture;
 use futures::{FutureExt, TryFutureExt};
 use hyper::body::Incoming;
 use hyper::service::{Service, service_fn};
@@ -46,15 +47,17 @@ const METADATA_BYTES_MAX: u32 = 16 << 20;
 const HTTP1_HEADERS_MAX: usize = 1000;
 /// hyper's default. A connection keeps its read buffer, which also limits the size of its headers.
 const HTTP1_BUFFER_BYTES_MAX: usize = 408 << 10;
-/// Calls that a client may cancel while the server is stalled. Beyond this, h2 closes the connection.
+/// h2 closes a connection that has cancelled this many calls before they begin. `backlog` pauses it much earlier.
 const CANCELLED_CALLS_MAX: usize = 65_536;
+/// Responses outside the etcd API, such as the metrics, have no memory budget. A connection may have this many unsent.
+pub(super) const UNBUDGETED_CALLS_MAX: u32 = 32;
 const EVICTION_INTERVAL: Duration = Duration::from_millis(10);
 const LIMIT_WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// How connections are served.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Http {
-    /// Zero means no limit.
+    /// h2 counts a stream until its response has been written.
     pub(super) streams_max: u32,
     /// The memory limit, which sizes the buffers.
     pub(super) memory_bytes: Option<u64>,
@@ -277,6 +280,7 @@ pub(super) async fn serve_connection(mut stream: Stream, slot: ConnectionSlot, s
     let identity = certificate.map(|names| PeerIdentity { common_name: names.common_name.into() });
     let routes = TowerToHyperService::new(current.routes.clone());
     let (methods, footprint) = (current.methods.clone(), slot.client.footprint.clone());
+    let turns = Arc::new(Semaphore::new(UNBUDGETED_CALLS_MAX as usize));
     let service = service_fn(move |mut request: hyper::Request<Incoming>| {
         header_trace::trace(&request);
         request.extensions_mut().insert(origin.clone());
@@ -287,14 +291,20 @@ pub(super) async fn serve_connection(mut stream: Stream, slot: ConnectionSlot, s
             request.extensions_mut().insert(identity.clone());
         }
         let (request, call) = footprint.open(request);
+        let method = methods.get(request.uri().path());
+        let has_budget = method.is_some() || request.uri().path().starts_with("/v3");
+        let turn = (!has_budget).then(|| call.clone().take_turn(turns.clone()));
         let respond = |response: http::Response<Body>| response.map(|body| call.respond(body));
         let request = drain_on_drop(request.map(Body::new));
         if is_offered && request.uri().path() != hold::KEEP_ALIVE_PATH {
             return Box::pin(hold::refuse(request)).map_ok(respond).left_future();
         }
-        let response = match methods.get(request.uri().path()) {
+        let response = match method {
             Some(method) => Box::pin(method.clone().serve(request)).left_future(),
-            None => Box::pin(routes.call(request)).right_future(),
+            None => {
+                let response = routes.call(request);
+                Box::pin(OptionFuture::from(turn).then(|_| response)).right_future()
+            }
         };
         response.map_ok(respond).map_err(|never| match never {}).right_future()
     });
@@ -306,6 +316,7 @@ pub(super) async fn serve_connection(mut stream: Stream, slot: ConnectionSlot, s
         http.header_timeout,
         unsent_bytes_max,
         http.header_bytes_max(),
+        http.streams_max,
     );
     let builder = builder(http, connection.header_timer());
     let (stream, output) = coalesce::wrap(connection);
@@ -351,11 +362,12 @@ fn builder(http: Http, header_timer: HeaderTimer) -> Builder<TokioExecutor> {
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .initial_stream_window_size(rpc::stream_window_bytes(http.memory_bytes, http.request_bytes_max))
         .max_send_buf_size(rpc::FRAME_BYTES)
-        .max_concurrent_streams((http.streams_max > 0).then_some(http.streams_max))
+        .max_concurrent_streams(http.streams_max)
         .max_header_list_size(http.header_bytes_max())
         .max_frame_size(authority::PAYLOAD_BYTES_MAX as u32)
         .max_pending_accept_reset_streams(CANCELLED_CALLS_MAX)
-        // h2 counts these over the connection's lifetime, so a long-lived client would reach any limit.
+        // h2 counts these over the connection's lifetime, so a long-lived client would reach any limit. `backlog`
+        // bounds those that are unsent.
         .max_local_error_reset_streams(None)
         .keep_alive_interval(http.keepalive.interval)
         .keep_alive_timeout(http.keepalive.timeout);

@@ -50,6 +50,7 @@ impl AuthorityFilter {
             state: State::Preface { matched: 0 },
             table: hpack::Table::default(),
             block_frames_max: continuations_max + 2,
+            frames: 0,
             small_frames: 0,
         };
         AuthorityFilter { scanner, held: BytesMut::new(), output: VecDeque::new() }
@@ -87,6 +88,11 @@ impl AuthorityFilter {
         Ok(passed)
     }
 
+    /// Returns how many frames have begun since the last call. A header block counts as one.
+    pub(super) fn take_frames(&mut self) -> usize {
+        std::mem::take(&mut self.scanner.frames)
+    }
+
     /// Returns how many small DATA frames have passed since the last call. The last frame of a request does not count,
     /// because the estimate for each call includes it.
     pub(super) fn take_small_frames(&mut self) -> usize {
@@ -119,6 +125,7 @@ struct Scanner {
     state: State,
     table: hpack::Table,
     block_frames_max: usize,
+    frames: usize,
     small_frames: usize,
 }
 
@@ -172,16 +179,16 @@ impl Scanner {
                         _ => State::Transparent,
                     };
                 }
-                State::Frames { skip: 0 } => match FrameHeader::parse(rest) {
-                    None => break,
-                    Some(header) if header.kind == HEADERS => {
-                        self.state = State::Block { frames: 0, bytes: 0 }
-                    }
-                    Some(header) => {
+                State::Frames { skip: 0 } => {
+                    let Some(header) = FrameHeader::parse(rest) else { break };
+                    self.frames += 1;
+                    if header.kind == HEADERS {
+                        self.state = State::Block { frames: 0, bytes: 0 };
+                    } else {
                         self.small_frames += usize::from(header.is_small_data());
                         passed += self.skip(header.frame_bytes(), rest);
                     }
-                },
+                }
                 State::Frames { skip } => passed += self.skip(skip, rest),
                 State::Block { frames, bytes } => {
                     let is_renumbering = self.table.is_renumbering();

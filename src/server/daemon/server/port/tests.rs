@@ -32,7 +32,7 @@ async fn serve(first: &[u8], header_timeout: Duration) -> Served {
 async fn serve_versions(versions: Versions, first: &[u8], header_timeout: Duration) -> Served {
     let keepalive = Keepalive { interval: None, timeout: WAIT_TIMEOUT };
     let http =
-        Http { streams_max: 0, memory_bytes: None, request_bytes_max: 3 << 19, keepalive, header_timeout };
+        Http { streams_max: 100, memory_bytes: None, request_bytes_max: 3 << 19, keepalive, header_timeout };
     let stall = async |_body: Body| std::future::pending::<()>().await;
     let routes = Router::new().route("/health", get(async || "ok")).route("/", post(stall));
     let (mut client, server) = UnixStream::pair().unwrap();

@@ -5,19 +5,21 @@
 //! | Large headers, and the largest message of a request | their arrival | the call ends |
 //! | Input that no call has read | the read from the socket | a call reads it, or none is open |
 //! | The most small frames that have waited for their calls | the read from the socket | the connection ends |
-//! | Response frames | their creation | they are written to the socket |
+//! | Response frames, and their call | their creation | they are written to the socket |
+//! | Frames that arrive while a write blocks | the read from the socket | the socket moves again |
 //! | The kernel's buffers | a write blocks, or reading is paused | the socket moves again |
 
 use std::pin::Pin;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
-use std::sync::{Arc, LazyLock};
+use std::sync::{Arc, LazyLock, OnceLock};
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use http::Request;
 use http_body::{Body, Frame, SizeHint};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::pressure;
 use crate::rpc::wire::framing::MessageCounter;
@@ -31,6 +33,8 @@ const FRAME_HEADER_BYTES: usize = 9;
 /// h2 keeps each unread DATA frame in a slot of about this size, and never frees a connection's slots. The slot of a
 /// shorter frame is most of its memory.
 const FRAME_SLOT_BYTES: usize = 256;
+/// The memory of a stream that h2 keeps only to send its reset or its headers.
+const UNANSWERED_FRAME_BYTES: usize = 512;
 /// The memory of an entry in a header map, beside its name and value.
 const HEADER_ENTRY_BYTES: usize = 64;
 
@@ -43,6 +47,7 @@ pub(crate) struct Footprint {
     held_bytes: AtomicUsize,
     unread_bytes: AtomicUsize,
     socket_bytes: AtomicUsize,
+    unanswered_bytes: AtomicUsize,
     /// The unread DATA frames that are shorter than their slots.
     small_frames: AtomicUsize,
     /// The memory of the most such frames so far.
@@ -63,13 +68,27 @@ pub(crate) struct Load {
 
 impl Footprint {
     pub(crate) fn load(&self) -> Load {
-        let buffers = [&self.held_bytes, &self.unread_bytes, &self.socket_bytes, &self.slot_bytes];
+        let buffers = [
+            &self.held_bytes,
+            &self.unread_bytes,
+            &self.socket_bytes,
+            &self.unanswered_bytes,
+            &self.slot_bytes,
+        ];
         Load {
-            calls: self.calls.load(Relaxed),
+            calls: self.calls(),
             has_called: self.has_called.load(Relaxed),
             buffered_bytes: buffers.map(|bytes| bytes.load(Relaxed)).iter().sum(),
             stalled: EPOCH.elapsed().saturating_sub(Duration::from_millis(self.moved_at.load(Relaxed))),
         }
+    }
+
+    pub(crate) fn calls(&self) -> usize {
+        self.calls.load(Relaxed)
+    }
+
+    pub(crate) fn set_unanswered_frames(&self, frames: usize) {
+        self.unanswered_bytes.store(frames * UNANSWERED_FRAME_BYTES, Relaxed);
     }
 
     pub(crate) fn count_read(&self, bytes: usize) {
@@ -101,7 +120,7 @@ impl Footprint {
         }
     }
 
-    /// Counts a call until its request body and the result are dropped.
+    /// Counts a call until its request body and the result are dropped, and its response has been written.
     pub(crate) fn open<B>(self: &Arc<Self>, request: Request<B>) -> (Request<RequestBody<B>>, Arc<OpenCall>) {
         let headers = request.headers();
         let header_bytes = request.uri().path_and_query().map_or(0, |target| target.as_str().len())
@@ -114,8 +133,12 @@ impl Footprint {
         self.calls.fetch_add(1, Relaxed);
         self.has_called.store(true, Relaxed);
         self.count_consumed(header_bytes);
-        let call =
-            Arc::new(OpenCall { footprint: self.clone(), header_bytes, held_bytes: AtomicUsize::new(0) });
+        let call = Arc::new(OpenCall {
+            footprint: self.clone(),
+            header_bytes,
+            held_bytes: AtomicUsize::new(0),
+            turn: OnceLock::new(),
+        });
         call.hold_message(0);
         let messages = is_grpc.then(MessageCounter::default);
         (
@@ -135,9 +158,16 @@ pub(crate) struct OpenCall {
     footprint: Arc<Footprint>,
     header_bytes: usize,
     held_bytes: AtomicUsize,
+    turn: OnceLock<OwnedSemaphorePermit>,
 }
 
 impl OpenCall {
+    /// Waits for a permit, and keeps it while the call counts.
+    pub(crate) async fn take_turn(self: Arc<Self>, turns: Arc<Semaphore>) {
+        let permit = turns.acquire_owned().await.expect("the semaphore is never closed");
+        self.turn.get_or_init(|| permit);
+    }
+
     pub(crate) fn respond<B>(self: Arc<Self>, body: B) -> ResponseBody<B> {
         ResponseBody { body, call: self }
     }
@@ -230,11 +260,8 @@ impl<B: Body<Data = Bytes> + Unpin> Body for ResponseBody<B> {
     ) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
         let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
         let hold = |data: Bytes| {
-            if data.len() < NOTICED_BYTES {
-                return data;
-            }
-            self.call.footprint.held_bytes.fetch_add(data.len(), Relaxed);
-            Bytes::from_owner(Unsent { data, footprint: self.call.footprint.clone() })
+            self.call.footprint.held_bytes.fetch_add(FRAME_SLOT_BYTES + data.len(), Relaxed);
+            Bytes::from_owner(Unsent { data, call: self.call.clone() })
         };
         Poll::Ready(frame.map(|frame| frame.map(|frame| frame.map_data(hold))))
     }
@@ -251,7 +278,7 @@ impl<B: Body<Data = Bytes> + Unpin> Body for ResponseBody<B> {
 /// A frame that the HTTP server has not written yet.
 struct Unsent {
     data: Bytes,
-    footprint: Arc<Footprint>,
+    call: Arc<OpenCall>,
 }
 
 impl AsRef<[u8]> for Unsent {
@@ -262,7 +289,7 @@ impl AsRef<[u8]> for Unsent {
 
 impl Drop for Unsent {
     fn drop(&mut self) {
-        self.footprint.held_bytes.fetch_sub(self.data.len(), Relaxed);
+        self.call.footprint.held_bytes.fetch_sub(FRAME_SLOT_BYTES + self.data.len(), Relaxed);
     }
 }
 
@@ -309,17 +336,17 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn large_headers_count_until_the_call_ends_and_a_frame_until_it_is_written() {
+    async fn a_call_counts_with_its_large_headers_until_its_last_frame_is_written() {
         let footprint = Arc::new(Footprint::default());
         let kib = || footprint.load().buffered_bytes >> 10;
         let (_, call) =
             footprint.open(Request::builder().header("baggage", "x".repeat(20 << 10)).body(()).unwrap());
-        let mut body = call.respond(Full::<Bytes>::from(vec![0; 32 << 10]));
-        let frame = body.frame().await;
+        let large = call.clone().respond(Full::<Bytes>::from(vec![0; 32 << 10])).frame().await;
+        let small = call.respond(Full::<Bytes>::from("ok")).frame().await;
         assert_eq!(kib(), 16 + 32);
-        drop(body);
-        assert_eq!(kib(), 32);
-        drop(frame);
-        assert_eq!(footprint.load().buffered_bytes, 0);
+        drop(large);
+        assert_eq!((kib(), footprint.calls()), (16, 1));
+        drop(small);
+        assert_eq!((footprint.load().buffered_bytes, footprint.calls()), (0, 0));
     }
 }

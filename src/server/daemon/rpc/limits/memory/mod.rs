@@ -56,6 +56,12 @@ pub(crate) fn connections_max(memory_bytes: Option<u64>) -> usize {
     MemoryPlan::new(memory_bytes).bytes(Part::Connections) / CONNECTION_BYTES
 }
 
+/// Returns the limit on the streams of one HTTP/2 connection. It exceeds what the three classes of calls admit with
+/// their reserves, so that a full class holds up no other.
+pub(crate) fn streams_max(memory_bytes: Option<u64>) -> u32 {
+    u32::try_from(MemoryPlan::new(memory_bytes).bytes(Part::Calls) / CALL_BYTES * 4).unwrap_or(u32::MAX)
+}
+
 impl Limits {
     pub(in crate::rpc) fn memory(&self) -> MemoryPlan {
         MemoryPlan::new(self.memory_bytes)

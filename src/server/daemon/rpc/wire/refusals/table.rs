@@ -150,7 +150,6 @@ table! {
         Reconnect: Graceful, "A refusal asks the client to reconnect, and the connection is at least 5 s old";
         Shed: Abrupt, "Memory is nearly exhausted, and the connection is among those that hold the most";
         Evicted: Abrupt, "A new connection takes this one's place at the connection limit";
-        CancelFlood: Abrupt, "The client has cancelled 65,536 calls that the member has not begun: GOAWAY `too_many_resets`";
         FrameFlood: Abrupt,
             "The client has sent over 100 empty DATA frames, or four million small ones are unread: GOAWAY `too_many_data_frames`";
         HeadersTooLarge: Abrupt, "The headers of a request exceed their limit. The member responds with 431 if it can";
