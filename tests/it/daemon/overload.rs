@@ -9,31 +9,18 @@ use prost::Message;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
-use super::{HTTP2_PREFACE, LIMIT, authority, single};
+use super::{HTTP2_PREFACE, LIMIT, authority, http2_frame, http2_headers, single};
 use crate::{prefix_request, range_request};
 
 /// Returns the bytes of a connection that requests a range, with the largest flow control windows.
 fn raw_range(request: &pb::RangeRequest) -> Vec<u8> {
-    let frame = |kind: u8, flags: u8, stream: u32, data: &[u8]| {
-        [&(data.len() as u32).to_be_bytes()[1..], &[kind, flags], &stream.to_be_bytes(), data].concat()
-    };
-    let headers = [
-        (":method", "POST"),
-        (":scheme", "http"),
-        (":path", "/etcdserverpb.KV/Range"),
-        (":authority", "db"),
-        ("content-type", "application/grpc"),
-    ];
-    let literal = |(name, value): (&str, &str)| {
-        [&[0, name.len() as u8], name.as_bytes(), &[value.len() as u8], value.as_bytes()].concat()
-    };
     let message = [&[0, 0, 0, 0, request.encoded_len() as u8][..], &request.encode_to_vec()].concat();
     [
         HTTP2_PREFACE.to_vec(),
-        frame(4, 0, 0, &[0, 4, 0x40, 0, 0, 0]),
-        frame(8, 0, 0, &[0x40, 0, 0, 0]),
-        frame(1, 4, 1, &headers.map(literal).concat()),
-        frame(0, 1, 1, &message),
+        http2_frame(4, 0, 0, &[0, 4, 0x40, 0, 0, 0]),
+        http2_frame(8, 0, 0, &[0x40, 0, 0, 0]),
+        http2_frame(1, 4, 1, &http2_headers("POST", "/etcdserverpb.KV/Range")),
+        http2_frame(0, 1, 1, &message),
     ]
     .concat()
 }

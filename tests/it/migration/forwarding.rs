@@ -229,3 +229,13 @@ fn watchers_that_stop_reading_delay_no_other_client_and_miss_no_event() {
         }
     });
 }
+
+#[test]
+fn a_source_that_stops_reading_slows_the_client_of_a_relayed_watch() {
+    test(async |ctx| {
+        let etcd = started_etcd(ctx).await;
+        let (target, migrate, _follower) = follow(ctx, &etcd).await;
+        step(&migrate, "forward").await;
+        crate::daemon::unread::flood_watch(&target, || etcd.pause()).await;
+    });
+}
