@@ -353,7 +353,7 @@ impl Handle {
         self.parts.admission.limiter.learn_free_space().await;
     }
 
-    /// Returns the free space of a peer, unless it is silent or runs Kvorum 0.5.
+    /// Returns the free space of a peer, unless it is silent or has not measured it yet.
     pub async fn peer_free_space(&self, peer: MemberId) -> Option<PeerFree> {
         self.parts.admission.limiter.peer_free_space(peer).await
     }

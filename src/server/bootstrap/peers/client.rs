@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::join_all;
 use http::Method;
-use kvorum_client::{MemberState, StandbyPhase, StandbyState};
+use kvorum_client::MemberState;
 use kvorum_core::feature::{MemberLevels, PeerTooOld};
 use kvorum_core::host_url::HostUrl;
 use kvorum_core::membership::Member;
@@ -86,7 +86,7 @@ pub(crate) async fn send_handshake(local: &LocalMember, peer: &InitialMember, he
             }
             let HelloResponse { response, is_standby } =
                 http.json(url, HELLO_PATH, Some(hello), HANDSHAKE_TIMEOUT).await?;
-            let is_standby = (is_standby || state.is_waiting_standby()) && response.is_from_peer_of(hello);
+            let is_standby = is_standby && response.is_from_peer_of(hello);
             Ok(Exchange { reply: Reply::Received(response), is_standby })
         };
         let is_peer = |exchange: &Exchange| matches!(&exchange.reply, Reply::Received(response) if response.is_from_peer_of(hello));
@@ -107,21 +107,13 @@ pub(crate) async fn find_too_old(local: &LocalMember, urls: &[HostUrl]) -> Optio
     responses.into_iter().flatten().flatten().find_map(|state| state.member_levels.check_release().err())
 }
 
-/// The only parts of [`MemberState`] that are read before the peer's release is known.
+/// The only part of [`MemberState`] that is read before the peer's release is known.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct PeerState {
     /// Absent in Kvorum 0.1.
     #[serde(default)]
     member_levels: MemberLevels,
-    standby: Option<StandbyState>,
-}
-
-impl PeerState {
-    /// Kvorum 0.6 reports its role only here, and only while it runs.
-    fn is_waiting_standby(&self) -> bool {
-        self.standby.as_ref().is_some_and(|standby| standby.phase == StandbyPhase::Waiting)
-    }
 }
 
 async fn get_state(http: &PeerHttp, url: &HostUrl, timeout: Duration) -> Result<PeerState, String> {
@@ -184,7 +176,7 @@ impl PeerLimits {
     }
 }
 
-/// Kvorum 0.5 reports its free space only over HTTP. So does a member whose disk blocks its Raft thread.
+/// A member whose disk blocks its Raft thread reports its free space only over HTTP.
 async fn ask_free_space(local: &LocalMember, member: &Member) -> Option<PeerFree> {
     if let Some(raft) = local.raft()
         && let Ok(Some(free)) = tokio::time::timeout(STATE_TIMEOUT / 2, raft.peer_free_space(member.id)).await
@@ -211,19 +203,4 @@ async fn ask_state(local: &LocalMember, member: &Member) -> (MemberId, Result<Me
         }
     }
     (member.id, state)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_state_of_a_peer_shows_a_waiting_standby() {
-        for phase in [None, Some(StandbyPhase::Waiting), Some(StandbyPhase::Promoted)] {
-            let standby = phase.map(|phase| StandbyState { phase, ..StandbyState::default() });
-            let sent = serde_json::to_value(MemberState { standby, ..MemberState::starting("") }).unwrap();
-            let state: PeerState = serde_json::from_value(sent).unwrap();
-            assert_eq!(state.is_waiting_standby(), phase == Some(StandbyPhase::Waiting));
-        }
-    }
 }

@@ -19,7 +19,7 @@ pub(crate) const OWN_STATE_PATH: &str = "/kvorum/founding/state";
 pub(crate) struct HelloResponse {
     #[serde(flatten)]
     pub response: HandshakeResponse,
-    /// The responder waits for an import, or will once it runs. Kvorum 0.6 ignores this field, and never sends it.
+    /// The responder waits for an import, or will once it runs.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_standby: bool,
 }
@@ -58,19 +58,17 @@ pub(crate) fn from_etcd(value: &serde_json::Value) -> Option<Member> {
 mod tests {
     use super::*;
 
-    /// Kvorum 0.6 reads and writes a bare [`HandshakeResponse`].
     #[test]
-    fn the_standby_role_can_be_exchanged_with_a_peer_that_does_not_know_it() {
+    fn each_response_can_carry_the_standby_role() {
         let founders = vec![Member { id: kvorum_core::types::MemberId(u64::MAX), ..Member::default() }];
         for response in
             [HandshakeResponse::Accepted, HandshakeResponse::Formed { founders, disks: Vec::new() }]
         {
-            let old: HelloResponse =
+            let plain: HelloResponse =
                 serde_json::from_str(&serde_json::to_string(&response).unwrap()).unwrap();
-            assert_eq!((&old.response, old.is_standby), (&response, false));
-            let new = serde_json::to_string(&HelloResponse { is_standby: true, ..old }).unwrap();
-            assert_eq!(serde_json::from_str::<HandshakeResponse>(&new).unwrap(), response);
-            assert!(serde_json::from_str::<HelloResponse>(&new).unwrap().is_standby);
+            assert_eq!((&plain.response, plain.is_standby), (&response, false));
+            let standby = serde_json::to_string(&HelloResponse { is_standby: true, ..plain }).unwrap();
+            assert!(serde_json::from_str::<HelloResponse>(&standby).unwrap().is_standby);
         }
     }
 }

@@ -263,17 +263,13 @@ impl Moves {
         let ask = |peer| timeout(self.dialer.timing.request_timeout(), self.ask(peer, request));
         let mut replies: FuturesUnordered<_> =
             peers.states().iter().filter_map(|state| peers.get(state.id)).map(ask).collect();
-        let mut result = MoveReply::Undecided;
         while let Some(reply) = replies.next().await {
             match reply {
                 Err(_) | Ok(Err(_) | Ok(MoveReply::Undecided)) => {}
-                // Kvorum 0.5 does not say why, so another peer may know better.
-                Ok(Ok(MoveReply::Superseded)) => result = MoveReply::Superseded,
-                Ok(Ok(MoveReply::Reached)) if result == MoveReply::Superseded => {}
                 Ok(Ok(reply)) => return reply,
             }
         }
-        result
+        MoveReply::Undecided
     }
 
     async fn ask(&self, peer: Arc<Peer>, request: MoveRequest) -> io::Result<MoveReply> {

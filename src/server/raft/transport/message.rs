@@ -75,7 +75,7 @@ pub(crate) struct Claims {
     pub leaderships: Vec<timeline::Leadership>,
 }
 
-/// Why a dialer may count where it runs. Kvorum 0.5 reads `Found` as `Admitted`.
+/// Why a dialer may count where it runs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Basis {
     /// It started at a URL in its member list.

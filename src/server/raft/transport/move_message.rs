@@ -28,7 +28,7 @@ pub(crate) enum MoveReply {
     Reached,
     /// Another directory has that number or a higher one.
     Superseded,
-    /// Like `Superseded`, but that directory was admitted for a new IP address. Kvorum 0.5 reads it as `Superseded`.
+    /// Like `Superseded`, but that directory was admitted for a new IP address.
     Outdated {
         current: u64,
     },
@@ -49,7 +49,7 @@ impl MoveRequest {
     }
 }
 
-/// The committed incarnations of the other members. Kvorum 0.5 sends none, and ignores ours as trailing bytes.
+/// The committed incarnations of the other members.
 type Numbers = Vec<(MemberId, u64)>;
 
 impl MoveReply {

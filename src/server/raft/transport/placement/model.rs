@@ -1,7 +1,7 @@
 //! Explores every order in which three members' directories are copied, started elsewhere and admitted.
 //!
 //! Any two processes that count each other may elect a leader and write, while all others are cut off. So no probe finds
-//! a twin. The invariant is that one of the two has every committed entry. Each member runs Kvorum 0.5 or these rules.
+//! a twin. The invariant is that one of the two has every committed entry.
 
 use std::collections::BTreeSet;
 
@@ -74,16 +74,10 @@ enum Flaw {
 }
 
 struct Rules {
-    /// This many members run Kvorum 0.5.
-    old_members: usize,
     flaw: Option<Flaw>,
 }
 
 impl Rules {
-    fn is_old(&self, directory: Directory) -> bool {
-        directory.member < self.old_members
-    }
-
     fn placement(&self, directory: Directory) -> Placement {
         let Directory { place, mut home, .. } = directory;
         if self.flaw == Some(Flaw::RegisteredUrlIsAlwaysHome) && place == Place::Registered {
@@ -110,10 +104,6 @@ impl Rules {
     fn counts(&self, acceptor: Directory, dialer: Directory) -> bool {
         let placement = self.placement(dialer);
         let is_away = dialer.place.is_away();
-        let basis = match placement.basis {
-            Basis::Found if self.is_old(acceptor) => Basis::Admitted,
-            basis => basis,
-        };
         let hello = Hello {
             cluster: 1,
             from: MemberId(1),
@@ -124,7 +114,7 @@ impl Rules {
             peer_urls: Vec::new(),
             directories: Default::default(),
             process: Process { id: 1, list_index: 0, is_away, is_strict: false, is_probe: false },
-            claims: Claims { incarnation: dialer.number, basis, leaderships: Vec::new() },
+            claims: Claims { incarnation: dialer.number, basis: placement.basis, leaderships: Vec::new() },
         };
         let is_excused = self.flaw == Some(Flaw::OutdatedCounts) && dialer.place == Place::Registered;
         let is_superseded =
@@ -163,21 +153,21 @@ impl Rules {
         let all = || world.directories.iter().copied().enumerate();
         let mut next = Vec::new();
         for (a, one) in all() {
-            next.extend(Place::ALL.into_iter().filter_map(|place| self.copy(world, a, place)));
+            next.extend(Place::ALL.into_iter().filter_map(|place| Self::copy(world, a, place)));
             let others = all().filter(|(_, other)| one.member < other.member);
             for (b, other) in others.filter(|(_, other)| self.counts(one, *other) && self.counts(*other, one))
             {
                 (one.is_current || other.is_current).then_some(())?;
-                next.push(self.commit(world.clone(), [a, b]));
+                next.push(Self::commit(world.clone(), [a, b]));
                 let outside = all().filter(|(_, third)| ![one.member, other.member].contains(&third.member));
-                next.extend(outside.filter_map(|(c, _)| Some(self.commit(self.admit(world, c)?, [a, b]))));
+                next.extend(outside.filter_map(|(c, _)| Some(Self::commit(self.admit(world, c)?, [a, b]))));
             }
         }
         Some(next)
     }
 
     /// Stops a process, and copies its directory. A copy to its own place is only a restart.
-    fn copy(&self, world: &World, source: usize, place: Place) -> Option<World> {
+    fn copy(world: &World, source: usize, place: Place) -> Option<World> {
         let mut next = world.clone();
         next.directories[source].is_admitted = false;
         next.directories[source].learned = [0; MEMBERS];
@@ -189,9 +179,7 @@ impl Rules {
         let is_rollback = next.directories.len() < world.directories.len() && !copy.is_latest;
         next.directories.push(copy);
         next.copies += 1;
-        // Kvorum 0.5 has the first two flaws, so only a stand-in at another URL is safe for its own members.
-        let is_covered = !self.is_old(copy) || place == Place::OtherUrl;
-        (next.copies <= COPIES_MAX && is_covered && !is_rollback).then_some(next)
+        (next.copies <= COPIES_MAX && !is_rollback).then_some(next)
     }
 
     fn admit(&self, world: &World, index: usize) -> Option<World> {
@@ -203,7 +191,7 @@ impl Rules {
         let placement = self.placement(*directory);
         let is_admitted = match settle(current, MoveRequest { number: number + 1, id: None }) {
             None => placement.wait.is_some() || placement.is_unreached,
-            Some(MoveReply::Outdated { .. }) => !self.is_old(*directory),
+            Some(MoveReply::Outdated { .. }) => true,
             Some(_) => false,
         };
         next.numbers[member] += 1;
@@ -212,14 +200,13 @@ impl Rules {
         directory.is_admitted = true;
         directory.home =
             home_until_caught_up(if number < current.number { Home::Nowhere } else { directory.home });
-        // Kvorum 0.5 neither sends nor reads these. Beside it, this assumes that the leader's first entries arrive.
         if self.flaw != Some(Flaw::AdmissionHasNoNumbers) {
             directory.learned = next.numbers;
         }
         (is_admitted && next.numbers.iter().sum::<u64>() <= ADMISSIONS_MAX).then_some(next)
     }
 
-    fn commit(&self, mut world: World, quorum: [usize; 2]) -> World {
+    fn commit(mut world: World, quorum: [usize; 2]) -> World {
         let members = quorum.map(|index| world.directories[index].member);
         for (index, directory) in world.directories.iter_mut().enumerate() {
             directory.is_current = quorum.contains(&index);
@@ -230,7 +217,7 @@ impl Rules {
                 directory.known = world.numbers;
                 directory.learned = [0; MEMBERS];
             }
-            if directory.is_current && directory.is_admitted && !self.is_old(*directory) {
+            if directory.is_current && directory.is_admitted {
                 directory.home = home_of_admitted(directory.place.url(), directory.place.is_away());
             }
         }
@@ -239,11 +226,9 @@ impl Rules {
 }
 
 #[test]
-fn no_stand_in_costs_a_write_beside_any_number_of_older_members() {
-    for old_members in 0..=MEMBERS {
-        let explored = Rules { old_members, flaw: None }.explore();
-        assert!(matches!(explored, Ok(100..)), "{old_members} older members: {explored:?}");
-    }
+fn no_stand_in_costs_a_write() {
+    let explored = Rules { flaw: None }.explore();
+    assert!(matches!(explored, Ok(100..)), "{explored:?}");
 }
 
 #[test]
@@ -254,6 +239,6 @@ fn the_model_refutes_each_weaker_rule() {
         Flaw::OutdatedCounts,
         Flaw::AdmissionHasNoNumbers,
     ] {
-        assert!(Rules { old_members: 0, flaw: Some(flaw) }.explore().is_err());
+        assert!(Rules { flaw: Some(flaw) }.explore().is_err());
     }
 }
