@@ -1,5 +1,6 @@
 //! Checks that generated files are up to date. `make generate` (KVORUM_UPDATE=1) rewrites them.
 
+mod alerts;
 mod chart_values;
 mod commands;
 mod metrics;
@@ -285,6 +286,11 @@ fn escape(text: &str) -> String {
     let parts = text.split('`').enumerate();
     Vec::from_iter(parts.map(|(index, part)| if index % 2 == 0 { plain(part) } else { part.to_owned() }))
         .join("`")
+}
+
+/// Makes links that start at the repository's root work on a page in a folder of docs/.
+fn link_from_section(text: &str) -> String {
+    text.replace("](docs/", "](../")
 }
 
 /// Adds the period that help texts leave out.

@@ -106,14 +106,6 @@ fn each_page_is_in_the_folder_of_its_section() {
 }
 
 #[test]
-fn each_cause_of_a_verdict_has_an_action() {
-    let page = read(&root().join("docs/reference/server.md"));
-    for cause in kvorum_core::verdict::Cause::ALL {
-        assert!(page.contains(&format!("`{}`", cause.name())), "docs/reference/server.md lacks {cause:?}");
-    }
-}
-
-#[test]
 fn each_spec_field_says_how_a_change_is_applied() {
     let crd = serde_json::to_value(kvorum::api::crds().remove(0)).expect("the CRD serializes");
     let spec = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"];
@@ -204,21 +196,15 @@ fn quoted_source_paths_exist() {
 }
 
 #[test]
-fn each_alert_has_a_runbook_and_a_promtool_test() {
+fn each_alert_has_a_promtool_test() {
     let rules = read(&root().join("charts/kvorum-operator/files/alerts.yaml"));
     let rules: serde_yaml::Value = serde_yaml::from_str(&rules).expect("the rules are YAML");
     let tests = read(&root().join("tests/packaging/monitoring/alerts.test.yaml"));
-    let page = root().join("docs/operate/monitoring.md");
     let groups = rules["groups"].as_sequence().expect("the file has groups");
-    let mut names = Vec::new();
     for rule in groups.iter().flat_map(|group| group["rules"].as_sequence().expect("a group has rules")) {
         let name = rule["alert"].as_str().expect("each rule is an alert");
         assert!(tests.contains(&format!("'{{alertname=\"{name}\"")), "no test expects {name} to fire");
-        names.push(name);
     }
-    // The chart links each alert to the heading with its name.
-    let text = read(&page);
-    assert_eq!(names, text.lines().filter_map(|line| line.strip_prefix("### ")).collect::<Vec<_>>());
 }
 
 /// Returns the rows of a section's table, without its header.

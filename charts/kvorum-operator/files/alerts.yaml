@@ -1,6 +1,10 @@
 # Prometheus alert rules. templates/prometheusrule.yaml adds the runbook links and relies on these conventions:
 # - Each selector contains kvorum_cluster!="" or job="kvorum-operator", which it narrows to the release.
 # - A threshold that users can override is the last number of its expression.
+#
+# `make generate` writes each rule's runbook to docs/operate/monitoring.md. It needs two comments in the rule:
+# - `# Unit:` follows the expression if that has a threshold, and completes the sentence "Threshold: NUMBER".
+# - `# Action:` precedes the annotations, and says what to do. Its links start at the repository's root.
 groups:
   - name: kvorum-availability
     rules:
@@ -10,6 +14,8 @@ groups:
           and ignoring (state) kvorum_server_state{kvorum_cluster!="", state="voter"} == 1
         for: 1m
         labels: {severity: critical}
+        # Action: If all running members report this, follow [Quorum loss](docs/fix/quorum-on-kubernetes.md). Otherwise
+        # the member is partitioned: check its node and any NetworkPolicy on port 2380.
         annotations:
           summary: A voting member has no leader.
           description: >-
@@ -20,6 +26,8 @@ groups:
           max by (namespace, kvorum_cluster) (kvorum_cluster_condition{kvorum_cluster!="", condition=~"QuorumLost|DataLost", status="True"}) == 1
         for: 1m
         labels: {severity: critical}
+        # Action: Bring back the missing members if you can. If their volumes are gone, follow [Quorum
+        # loss](docs/fix/quorum-on-kubernetes.md). Do not delete any PVC.
         annotations:
           summary: A cluster has lost quorum.
           description: >-
@@ -31,6 +39,8 @@ groups:
           max by (namespace, kvorum_cluster) (kvorum_cluster_condition{kvorum_cluster!="", condition="PlacementSafe", status="False"}) == 1
         for: 15m
         labels: {severity: warning}
+        # Action: The members could be spread better. [Move a member, or add a
+        # node](docs/fix/nodes.md#one-node-or-zone-can-cost-the-quorum).
         annotations:
           summary: The loss of one node or zone would stop a cluster.
           description: >-
@@ -42,6 +52,9 @@ groups:
           up{kvorum_cluster!=""} == 0
         for: 5m
         labels: {severity: warning}
+        # Action: If the cluster is Ready, admit Prometheus in
+        # [`spec.networkPolicy.metrics`](docs/kubernetes/tls.md#restrict-network-access). Otherwise follow [A member is
+        # unhealthy](docs/fix/member.md).
         annotations:
           summary: Prometheus cannot scrape a member.
           description: >-
@@ -52,6 +65,8 @@ groups:
           kvorum_server_state{kvorum_cluster!="", state=~"safe|refused"} == 1
         for: 5m
         labels: {severity: warning}
+        # Action: [Ask the member for its reason code, and follow the action for that
+        # code](docs/fix/member.md#a-member-refuses-to-serve).
         annotations:
           summary: A member runs but refuses to serve.
           description: >-
@@ -62,6 +77,9 @@ groups:
           max by (namespace, kvorum_cluster) (kvorum_cluster_condition{kvorum_cluster!="", condition="Degraded", status="True"}) == 1
         for: 10m
         labels: {severity: warning}
+        # Action: [Look up the reason](docs/fix/README.md#by-reason) of the `Degraded` condition. Causes include missing
+        # Pods, alarms, halted rolling updates and a spec that [omits a
+        # protection](docs/fix/operator-stuck.md#the-spec-omits-a-protection).
         annotations:
           summary: A cluster is degraded.
           description: >-
@@ -73,6 +91,8 @@ groups:
           max by (namespace, kvorum_cluster) (kvorum_cluster_condition{kvorum_cluster!="", condition="DataDiffers", status="True"}) == 1
         for: 1m
         labels: {severity: critical}
+        # Action: Clients may read wrong values. Follow [Damaged or inconsistent data](docs/fix/damaged-data.md) before
+        # you replace a member.
         annotations:
           summary: Members hold different data.
           description: >-
@@ -85,8 +105,11 @@ groups:
             increase(kvorum_storage_repairs_total{kvorum_cluster!=""}[1h]) > 0
             or kvorum_storage_repairs_total{kvorum_cluster!=""} unless kvorum_storage_repairs_total{kvorum_cluster!=""} offset 1h
           ) > 0
+        # Unit: repairs in the last hour.
         for: 1m
         labels: {severity: warning}
+        # Action: The cluster needs no action, but the disk may be failing. If repairs recur, [check the node's disk and
+        # replace the member](docs/fix/damaged-data.md#damaged-files).
         annotations:
           summary: A member has repaired damaged data.
           description: >-
@@ -98,6 +121,8 @@ groups:
           kvorum_storage_damaged{kvorum_cluster!=""} == 1
         for: 10m
         labels: {severity: critical}
+        # Action: Its peers may be unreachable, or damaged in the same place. Keep all volumes, and follow [Damaged
+        # files](docs/fix/damaged-data.md#damaged-files).
         annotations:
           summary: A member cannot repair its damaged data.
           description: >-
@@ -110,8 +135,11 @@ groups:
           max by (namespace, kvorum_cluster) (
             increase(etcd_server_leader_changes_seen_total{kvorum_cluster!=""}[15m])
           ) > 4
+        # Unit: changes in 15 minutes.
         for: 15m
         labels: {severity: warning}
+        # Action: [Check the load, the disk and the network](docs/fix/slow.md), and then [the election
+        # timeout](docs/fix/slow.md#timeouts-too-short-for-the-network).
         annotations:
           summary: The leader keeps changing.
           description: >-
@@ -127,8 +155,12 @@ groups:
           / sum by (namespace, kvorum_cluster) (rate(grpc_server_handled_total{
             kvorum_cluster!="", grpc_type="unary", grpc_service="etcdserverpb.KV"
           }[5m])) > 2
+        # Unit: percent.
         for: 10m
         labels: {severity: warning}
+        # Action: Find the gRPC code on the dashboard. `ResourceExhausted` means [overload](docs/fix/slow.md) or [no
+        # space](docs/fix/full.md). `Unavailable` means no leader, a timeout, an unfinished restore, [damaged
+        # files](docs/fix/damaged-data.md#damaged-files) or a member that has stepped aside.
         annotations:
           summary: Key-value requests fail with server errors.
           description: >-
@@ -140,8 +172,10 @@ groups:
           histogram_quantile(0.99, sum by (namespace, kvorum_cluster, pod, le) (
             rate(etcd_server_request_duration_seconds_bucket{kvorum_cluster!="", type=~"Range|Put|DeleteRange|Txn"}[5m])
           )) > 0.5
+        # Unit: seconds at p99.
         for: 10m
         labels: {severity: warning}
+        # Action: [Check the load, the disk and the network](docs/fix/slow.md), in that order.
         annotations:
           summary: Key-value requests are slow.
           description: >-
@@ -152,8 +186,12 @@ groups:
           histogram_quantile(0.99, sum by (namespace, kvorum_cluster, pod, le) (
             rate(etcd_disk_wal_fsync_duration_seconds_bucket{kvorum_cluster!=""}[5m])
           )) > 0.25
+        # Unit: seconds at p99.
         for: 10m
         labels: {severity: warning}
+        # Action: Check the volume's IOPS limit and other workloads on it, or [change the
+        # StorageClass](docs/kubernetes/volumes.md#change-the-storageclass). [The cluster is slow](docs/fix/slow.md) has
+        # the other causes.
         annotations:
           summary: A member's disk is slow.
           description: >-
@@ -164,8 +202,11 @@ groups:
           histogram_quantile(0.99, sum by (namespace, kvorum_cluster, pod, le) (
             rate(etcd_network_peer_round_trip_time_seconds_bucket{kvorum_cluster!=""}[5m])
           )) > 0.2
+        # Unit: seconds at p99.
         for: 10m
         labels: {severity: warning}
+        # Action: Check for packet loss and overloaded nodes. If the members are far apart by design, [raise the
+        # timeouts](docs/fix/slow.md#timeouts-too-short-for-the-network) and this threshold.
         annotations:
           summary: The network between members is slow.
           description: >-
@@ -175,8 +216,11 @@ groups:
       - alert: KvorumMemberLagging
         expr: |-
           max by (namespace, kvorum_cluster, member) (kvorum_member_lag_entries{kvorum_cluster!=""}) > 10000
+        # Unit: log entries.
         for: 10m
         labels: {severity: warning}
+        # Action: Its watches and serializable reads are stale. A new member may still be receiving a snapshot.
+        # Otherwise check its CPU and disk, or [replace it](docs/kubernetes/members.md#replace-a-member).
         annotations:
           summary: A member is falling behind.
           description: >-
@@ -187,6 +231,8 @@ groups:
           max by (namespace, kvorum_cluster) (kvorum_cluster_condition{kvorum_cluster!="", condition="ClockSkew", status="True"}) == 1
         for: 15m
         labels: {severity: warning}
+        # Action: [Fix the time synchronization](docs/fix/slow.md#clock-skew) on the nodes of the members that the
+        # `ClockSkew` condition names.
         annotations:
           summary: The members' clocks differ.
           description: >-
@@ -201,8 +247,10 @@ groups:
             etcd_mvcc_db_total_size_in_use_in_bytes{kvorum_cluster!=""}
             / (etcd_server_quota_backend_bytes{kvorum_cluster!=""} > 0)
           ) > 80
+        # Unit: percent.
         for: 10m
         labels: {severity: warning}
+        # Action: [Find the cause](docs/fix/full.md#find-the-cause), and then compact, delete keys or raise the quota.
         annotations:
           summary: The data is approaching the space quota.
           description: >-
@@ -215,8 +263,10 @@ groups:
             etcd_mvcc_db_total_size_in_use_in_bytes{kvorum_cluster!=""}
             / (etcd_server_quota_backend_bytes{kvorum_cluster!=""} > 0)
           ) > 95
+        # Unit: percent.
         for: 1m
         labels: {severity: critical}
+        # Action: [Compact now](docs/fix/full.md#resume-writes). If puts already fail, also disarm the NOSPACE alarm.
         annotations:
           summary: The space quota is almost or completely used up.
           description: >-
@@ -229,8 +279,12 @@ groups:
             ((etcd_server_quota_backend_bytes{kvorum_cluster!=""} > 0) - etcd_mvcc_db_total_size_in_use_in_bytes{kvorum_cluster!=""})
             / (deriv(etcd_mvcc_db_total_size_in_use_in_bytes{kvorum_cluster!=""}[1h]) > 0)
           ) / 3600 < 4
+        # Unit: hours until the quota is reached, at the last hour's rate.
         for: 30m
         labels: {severity: warning}
+        # Action: If the number of keys grows too, find the client that writes them with [`kubectl kvorum
+        # top`](docs/operate/find-the-load.md). Otherwise [compact the history](docs/fix/full.md#resume-writes) more
+        # often.
         annotations:
           summary: The data is growing fast.
           description: >-
@@ -240,8 +294,11 @@ groups:
       - alert: KvorumTenantNearlyFull
         expr: |-
           100 * max by (namespace, kvorum_cluster, tenant) (kvorum_tenant_used_ratio{kvorum_cluster!=""}) > 80
+        # Unit: percent.
         for: 2m
         labels: {severity: warning}
+        # Action: Read its usage with `kubectl kvorum tenants`. [Free space](docs/operate/tenant-limits.md), or raise
+        # its quota in [`spec.tenants`](docs/operate/tenants.md#declare-the-quotas-on-kubernetes).
         annotations:
           summary: A tenant is approaching one of its limits.
           description: >-
@@ -251,8 +308,10 @@ groups:
       - alert: KvorumDiskNearlyFull
         expr: |-
           kvorum_disk_free_bytes{kvorum_cluster!=""} / (kvorum_disk_reserve_bytes{kvorum_cluster!=""} > 0) < 2
+        # Unit: times the [reserve](docs/operate/sizing.md#disk), below which puts fail.
         for: 5m
         labels: {severity: warning}
+        # Action: [Expand the volumes](docs/kubernetes/volumes.md#expand-volumes), or delete keys and compact.
         annotations:
           summary: A member's volume is nearly full.
           description: >-
@@ -264,6 +323,8 @@ groups:
           kvorum_disk_stepped_aside{kvorum_cluster!=""} == 1
         for: 1m
         labels: {severity: warning}
+        # Action: [Free the space](docs/fix/full.md#another-program-fills-the-volume). Until then, the cluster tolerates
+        # one failure fewer.
         annotations:
           summary: A member has stepped aside because its volume is full.
           description: >-
@@ -274,8 +335,10 @@ groups:
         expr: |-
           100 * kvorum_memory_index_bytes{kvorum_cluster!=""}
           / (kvorum_memory_index_limit_bytes{kvorum_cluster!=""} > 0) > 80
+        # Unit: percent of the [index limit](docs/operate/sizing.md#memory).
         for: 10m
         labels: {severity: warning}
+        # Action: Raise `spec.pod.resources.limits.memory`, or delete keys and compact.
         annotations:
           summary: The key index is approaching its memory limit.
           description: >-
@@ -285,8 +348,11 @@ groups:
       - alert: KvorumFileDescriptorsLow
         expr: |-
           100 * os_fd_used{kvorum_cluster!=""} / os_fd_limit{kvorum_cluster!=""} > 80
+        # Unit: percent.
         for: 10m
         labels: {severity: warning}
+        # Action: New connections wait when the descriptors run out. Look for a client that leaks connections, or raise
+        # the container runtime's `nofile` limit.
         annotations:
           summary: A member is running out of file descriptors.
           description: >-
@@ -310,8 +376,12 @@ groups:
               or kvorum_tls_certificate_expiry_timestamp_seconds{kvorum_cluster!=""}
             ) unless on (namespace, kvorum_cluster) kvorum_cluster_certificate_validity_seconds{kvorum_cluster!=""}
           ) - time()) / 86400 < 7
+        # Unit: days, or a quarter of `spec.tls.certificateValidityDays` if that is less. With your own Secrets, only
+        # the days apply, so lower them for short-lived certificates.
         for: 15m
         labels: {severity: warning}
+        # Action: Read the expiry times in `status.tls.certificates`. Check the issuer and that the cluster is not
+        # paused, or [update your own Secrets](docs/kubernetes/tls.md#use-your-own-certificates).
         annotations:
           summary: A certificate has not been renewed.
           description: >-
@@ -332,8 +402,12 @@ groups:
               or kvorum_tls_certificate_expiry_timestamp_seconds{kvorum_cluster!=""}
             ) unless on (namespace, kvorum_cluster) kvorum_cluster_certificate_validity_seconds{kvorum_cluster!=""}
           ) - time()) / 86400 < 1
+        # Unit: day, or an eighth of `spec.tls.certificateValidityDays` if that is less.
         for: 5m
         labels: {severity: critical}
+        # Action: [Renew the certificate](docs/fix/certificates.md), because new connections fail after expiry. If the
+        # status shows a later date, a member [has not loaded the renewed
+        # file](docs/fix/certificates.md#a-member-does-not-load-new-certificates).
         annotations:
           summary: A certificate is about to expire, or has expired.
           description: >-
@@ -345,6 +419,8 @@ groups:
           kvorum_tls_reload_failed{kvorum_cluster!=""} == 1
         for: 5m
         labels: {severity: warning}
+        # Action: Read the cause in the member's log. [Fix the file](docs/fix/certificates.md) before the member
+        # restarts, because the working copy is only in its memory.
         annotations:
           summary: A member cannot load a changed TLS file.
           description: >-
@@ -358,6 +434,9 @@ groups:
           and on (namespace, kvorum_cluster) kvorum_cluster_condition{kvorum_cluster!="", condition="Available", status="True"}
         for: 30m
         labels: {severity: warning}
+        # Action: Look up the reason of [`TLSReady`](docs/fix/certificates.md) or
+        # [`AuthReady`](docs/kubernetes/users.md#troubleshooting). During a restore or migration, auth waits for
+        # promotion.
         annotations:
           summary: The operator cannot apply the TLS or auth settings.
           description: >-
@@ -372,6 +451,7 @@ groups:
           }) == 1
         for: 15m
         labels: {severity: warning}
+        # Action: [Look up the reason](docs/fix/backups.md) of the schedule's `Ready` condition.
         annotations:
           summary: Scheduled backups are failing.
           description: >-
@@ -384,8 +464,11 @@ groups:
             and on (namespace, kvorum_cluster)
             kvorum_backup_schedule_condition{kvorum_cluster!="", condition="Ready", reason!~"Suspended|ClusterHibernated"}
           )) / 3600 > 26
+        # Unit: hours. Raise it if you back up less than daily.
         for: 30m
         labels: {severity: warning}
+        # Action: Look for a [stuck backup](docs/fix/backups.md) with `kubectl get kvb`, and then [take one
+        # now](docs/backups/back-up.md#take-one-backup).
         annotations:
           summary: A cluster with an active schedule has no recent backup.
           description: >-
@@ -397,6 +480,8 @@ groups:
           max by (namespace, kvorum_cluster, schedule) (kvorum_backup_unacknowledged_histories{kvorum_cluster!=""}) != 0
         for: 5m
         labels: {severity: warning}
+        # Action: The cluster may have been recreated empty, so first check that it has your keys. Then [restore,
+        # acknowledge or delete the other history](docs/backups/archive.md#unrelated-histories).
         annotations:
           summary: A backup store holds data that its cluster does not continue.
           description: >-
@@ -415,8 +500,11 @@ groups:
               kvorum_cluster!="", condition="Archiving", reason=~"Suspended|ClusterHibernated|ClusterImporting"
             }
           ) > 300
+        # Unit: seconds beyond the flush interval.
         for: 5m
         labels: {severity: warning}
+        # Action: Point-in-time recovery cannot restore these writes yet. [Look up the reason](docs/fix/backups.md) of
+        # the schedule's `Archiving` condition.
         annotations:
           summary: Recent writes are not archived.
           description: >-
@@ -430,6 +518,8 @@ groups:
           }) == 1
         for: 15m
         labels: {severity: warning}
+        # Action: The backups may not be restorable. [Look up the reason](docs/fix/backups.md#a-restore-drill-fails) of
+        # the schedule's `RestoreVerified` condition.
         annotations:
           summary: A restore drill has failed.
           description: >-
@@ -446,8 +536,11 @@ groups:
               kvorum_cluster!="", condition="RestoreVerified", status="False", reason!="DrillOverdue"
             }
           ) > 0
+        # Unit: seconds after `status.drill.deadline`, by which a drill must pass.
         for: 15m
         labels: {severity: warning}
+        # Action: [Read what the drill waits for](docs/fix/backups.md#a-restore-drill-fails) in the schedule's
+        # `RestoreVerified` condition. If that condition is still true, read the operator's log.
         annotations:
           summary: A restore drill has not run.
           description: >-
@@ -464,6 +557,10 @@ groups:
           ) == 1
         for: 5m
         labels: {severity: warning}
+        # Action: If the reason of the `WayBackAvailable` condition is `MirrorStalled`, fix what its message names.
+        # Kvorum keeps the missing revisions until they fill 80% of its quota. If it is `SourceLocked`, [keep a way
+        # back](docs/move/switch.md#keep-a-way-back) with `migrate mirror`, or give it up with `migrate finish`.
+        # `WayBackLost` is final, and the alert ends after a day.
         annotations:
           summary: The former source of a switch is not kept current.
           description: >-
@@ -477,6 +574,9 @@ groups:
           absent(kvorum_operator_lease_age_seconds{job="kvorum-operator"} < 60)
         for: 5m
         labels: {severity: critical}
+        # Action: Follow [The operator is down](docs/fix/operator-stuck.md#the-operator-is-down). If the operator is
+        # healthy, check that Prometheus scrapes it. Meanwhile, alerts that use its metrics cannot fire, including those
+        # for quorum loss and backups.
         annotations:
           summary: No operator replica is active.
           description: >-
@@ -486,8 +586,11 @@ groups:
         expr: |-
           100 * sum by (controller) (rate(controller_runtime_reconcile_total{job="kvorum-operator", result="error"}[10m]))
           / sum by (controller) (rate(controller_runtime_reconcile_total{job="kvorum-operator"}[10m])) > 10
+        # Unit: percent.
         for: 15m
         labels: {severity: warning}
+        # Action: Read the operator's log. Check its RBAC rules, ResourceQuotas, admission policies and the API server's
+        # health.
         annotations:
           summary: Reconciles keep failing.
           description: >-
@@ -500,6 +603,8 @@ groups:
           kvorum_cluster_condition{kvorum_cluster!="", condition="Available", status!="Unknown"}
         for: 10m
         labels: {severity: warning}
+        # Action: Read the message of the `Available` condition. Check that the operator can reach the members on port
+        # 2379, and that it has permissions in the cluster's namespace.
         annotations:
           summary: The operator cannot observe a cluster.
           description: >-

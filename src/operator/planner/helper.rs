@@ -72,21 +72,30 @@ pub enum HelperReason {
     Transfer(FailureReason),
     /// The data does not fit a space quota of this many bytes.
     QuotaTooSmall(u64),
-    /// The Pod ended without a result.
+    /// The Pod ended without a result, for example because it crashed or was evicted.
+    /// Action: Read the Pod's log and events.
     PodFailed,
     /// The Pod's container cannot be created or started.
+    /// Action: Fix the cause that the message names, usually a setting in `spec.pod`.
     PodCannotStart,
     /// No node can run the Pod.
+    /// Action: Make a node available, or change the requests, affinity or tolerations in `spec.pod`.
     Unschedulable,
     /// The Pod's image cannot be pulled.
+    /// Action: Check `spec.pod.image` and the cluster's image pull Secrets.
     ImageUnavailable,
     /// The Pod ran out of memory.
+    /// Action: Raise the memory limit in `spec.pod.resources`, or in `spec.drill.resources` for a drill.
     OomKilled,
     /// A Secret that the Pod needs, or a key in it, does not exist.
+    /// Action: Create the Secret or its key. The Pod then starts.
     SecretNotFound,
     /// The PVC of the store does not exist.
+    /// Action: Create the PVC. The Pod then starts.
     VolumeNotFound,
     /// The Pod did not start or finish in time.
+    /// Action: Fix what the message names. For a drill, you can also raise `spec.drill.timeoutSeconds`, or skip a long
+    /// archive with `checkArchive: false`.
     TimedOut,
 }
 

@@ -25,7 +25,7 @@ enum Clients {
 }
 
 macro_rules! causes {
-    ($($name:ident: $clients:ident, $may_lead:literal, $text:literal;)*) => {
+    ($($name:ident: $clients:ident, $may_lead:literal, $text:literal, $action:literal;)*) => {
         /// Why a member may not serve or lead. An earlier cause explains more than a later one.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum Cause {
@@ -38,6 +38,11 @@ macro_rules! causes {
             /// Returns the name in JSON and in metrics.
             pub fn name(self) -> &'static str {
                 match self { $(Self::$name => stringify!($name),)* }
+            }
+
+            /// Returns what the user does about the cause, in Markdown. `make generate` copies it to the manual.
+            pub fn action(self) -> &'static str {
+                match self { $(Self::$name => $action,)* }
             }
 
             fn clients(self) -> Clients {
@@ -57,33 +62,58 @@ macro_rules! causes {
     };
 }
 
-// Each row has the effect on clients, whether the member may lead, and the text.
+// Each row has the effect on clients, whether the member may lead, the text and the action.
 causes! {
-    DataTooNew: Failed, false, "a later release has written its data directory";
-    DataCopied: Failed, false, "its data directory is a copy";
-    DataDiverged: Failed, false, "its data directory holds writes that the cluster has lost";
-    DataLost: Failed, false, "its data directory was emptied or replaced";
-    DataCorrupt: Failed, false, "its data directory is corrupt";
-    Refused: Failed, false, "its flags do not fit its data directory or its cluster";
-    Held: Failed, false, "it runs with --kvorum-hold";
-    Removed: Failed, false, "it has been removed from the cluster";
-    Starting: Failed, false, "it is starting";
-    Stopping: Failed, true, "it is stopping";
-    NotAdmitted: Waiting, false, "it waits for a quorum of the other voters to admit its data directory";
-    VolumeFull: Failed, false, "its volume is full";
-    MemoryFull: Failed, false, "the data has outgrown its memory limit, which is lower than that of the other voters";
-    Repairing: Served, false, "it is repairing damaged files";
-    FetchingFiles: Served, false, "it is fetching the files of an import";
-    WalStalled: SentAway, false, "its WAL is not being synced; check whether that volume is full or hung";
-    ApplyStalled: SentAway, false, "it cannot apply entries; check whether its data volume is full, hung or damaged";
-    NoLeader: Waiting, true, "it has no leader";
-    ReplicationStalled: SentAway, false, "it is waiting for entries or a snapshot from the leader";
-    ForwardingBlocked: Failed, true, "cannot connect to the leader to forward writes";
-    CatchingUp: Waiting, true, "it has not caught up since its start";
-    ReadFailed: Failed, true, "a linearizable read has failed";
-    Unknown: Failed, true, "it reports a cause from a later release";
-    Stuck: Served, false, "it stands still behind another voter";
-    Drained: Drained, true, "it is sending its clients away before its removal";
+    DataTooNew: Failed, false, "a later release has written its data directory",
+        "Follow [the action for this code](docs/fix/member.md#the-data-cannot-be-used).";
+    DataCopied: Failed, false, "its data directory is a copy",
+        "Follow [the action for this code](docs/fix/member.md#the-data-cannot-be-used).";
+    DataDiverged: Failed, false, "its data directory holds writes that the cluster has lost",
+        "Follow [the action for this code](docs/fix/member.md#the-data-cannot-be-used).";
+    DataLost: Failed, false, "its data directory was emptied or replaced",
+        "Follow [the action for this code](docs/fix/member.md#the-data-cannot-be-used).";
+    DataCorrupt: Failed, false, "its data directory is corrupt",
+        "Follow [the action for this code](docs/fix/member.md#the-data-cannot-be-used).";
+    Refused: Failed, false, "its flags do not fit its data directory or its cluster",
+        "Read `reason`, and [correct the setting](docs/fix/member.md#the-settings-lead-to-no-cluster).";
+    Held: Failed, false, "it runs with --kvorum-hold",
+        "Restart the member without `--kvorum-hold`, unless you are recovering the cluster.";
+    Removed: Failed, false, "it has been removed from the cluster",
+        "Stop the member, or [add it again](docs/hosts/members.md#add-a-member) with an empty data directory.";
+    Starting: Failed, false, "it is starting",
+        "Wait. If it lasts, start the members that `reason` and `waitingFor` name.";
+    Stopping: Failed, true, "it is stopping",
+        "Wait for the member to exit.";
+    NotAdmitted: Waiting, false, "it waits for a quorum of the other voters to admit its data directory",
+        "Start the other voters, so that they can [admit it](docs/fix/quorum-on-hosts.md#members-that-wait-to-be-admitted).";
+    VolumeFull: Failed, false, "its volume is full",
+        "[Free space on its volume](docs/fix/full.md#another-program-fills-the-volume).";
+    MemoryFull: Failed, false, "the data has outgrown its memory limit, which is lower than that of the other voters",
+        "[Restart the member with more memory](docs/fix/full.md#one-voter-has-less-memory).";
+    Repairing: Served, false, "it is repairing damaged files",
+        "Wait. If it lasts, [check the repair](docs/fix/damaged-data.md#damaged-files).";
+    FetchingFiles: Served, false, "it is fetching the files of an import",
+        "Wait until the member has the files of the import.";
+    WalStalled: SentAway, false, "its WAL is not being synced; check whether that volume is full or hung",
+        "[Check whether the WAL's volume is full or hung](docs/fix/member.md#a-member-has-stalled).";
+    ApplyStalled: SentAway, false, "it cannot apply entries; check whether its data volume is full, hung or damaged",
+        "[Check whether the data volume is full, hung or damaged](docs/fix/member.md#a-member-has-stalled).";
+    NoLeader: Waiting, true, "it has no leader",
+        "Check the other members, and the network to their peer URLs.";
+    ReplicationStalled: SentAway, false, "it is waiting for entries or a snapshot from the leader",
+        "Wait for the transfer. If it lasts, [read the log](docs/fix/member.md#a-member-has-stalled).";
+    ForwardingBlocked: Failed, true, "cannot connect to the leader to forward writes",
+        "Check the network to the leader's peer URL.";
+    CatchingUp: Waiting, true, "it has not caught up since its start",
+        "Wait until the member has caught up.";
+    ReadFailed: Failed, true, "a linearizable read has failed",
+        "Read the member's log, and check that the cluster has a leader.";
+    Unknown: Failed, true, "it reports a cause from a later release",
+        "Ask again with the tools of the member's release.";
+    Stuck: Served, false, "it stands still behind another voter",
+        "Wait, or follow the action of another cause that the member reports.";
+    Drained: Drained, true, "it is sending its clients away before its removal",
+        "No action is needed, because the member is about to be removed.";
 }
 
 const _: () = assert!(Cause::ALL.len() <= u32::BITS as usize);

@@ -85,68 +85,121 @@ fn bounded_line(text: &str, bytes_max: usize) -> String {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FailureReason {
     /// A setting is invalid.
+    /// Action: Fix the setting that the message names. If a drill "cannot decrypt", add the backup's private key to
+    /// [`identitySecret`](docs/backups/encryption-and-drills.md#prove-that-the-key-works).
     InvalidArgument,
     /// The retries ran out, or the store's certificate is not trusted.
+    /// Action: Check the service, `store.endpoint`, `store.region`, `store.caSecret` and egress policies. On a slow
+    /// link, raise `store.timeoutSeconds`.
     StoreUnavailable,
     /// The store's credentials are missing, wrong or expired, or lack a permission.
+    /// Action: Fix the credentials or the bucket's policy. With workload identity, [bind the
+    /// ServiceAccount](docs/backups/stores.md#requirements-and-permissions). The archiver [picks up a changed
+    /// Secret](docs/backups/stores.md#rotate-credentials).
     StoreAccessDenied,
     /// The bucket, container or directory does not exist.
+    /// Action: Create it, or fix the store's URL.
     StoreNotFound,
     /// The volume or the bucket's quota is full.
+    /// Action: Expand the volume or the quota, or shorten `retention`. The next backup applies it and tries again.
     StoreFull,
     /// The store considers the request invalid or does not implement it, so repeating it cannot help. The message has its error code.
+    /// Action: Check that the store meets [the requirements](docs/backups/stores.md#requirements-and-permissions).
     StoreRejected,
     /// The store has no such backup.
+    /// Action: Check the name with `kvorumctl backup list`. Delete a `KvorumBackup` that tried to
+    /// [adopt](docs/kubernetes/platforms.md#velero-and-exported-manifests) a deleted backup. A drill runs again after
+    /// the schedule's next backup, but if the cluster was recreated, first check [that it has your
+    /// data](docs/backups/archive.md#unrelated-histories).
     BackupNotFound,
     /// The backup's name is taken.
+    /// Action: If two clusters share a prefix, give each its own. If the `KvorumBackup` was recreated without its
+    /// annotation `kvorum.dev/backup-id`, delete it. With `kvorumctl`, choose another name.
     BackupExists,
     /// The stored data is damaged or incomplete.
+    /// Action: If a new backup fails, check the store and any proxy in front of it. If a drill fails, [replace the
+    /// damaged data](docs/fix/backups.md#replace-damaged-data). If a restore fails, select an earlier backup.
     BackupCorrupt,
     /// A newer release wrote the data.
+    /// Action: Run that release, as `kvorumctl`, in the cluster or in `pod.image`.
     UnsupportedVersion,
     /// The store does not cover the revision or time.
+    /// Action: Choose a revision or time in a window that `kvorumctl backup list` shows.
     TargetOutsideWindow,
     /// The time is in a gap of the archive, which therefore cannot map it to a revision.
+    /// Action: Choose a time on either side of the gap, or a revision.
     TargetInGap,
     /// Unrelated histories qualify, or an original and its possible copy, and none was selected.
+    /// Action: [Declare which cluster is the copy](docs/backups/restore.md#replacements-and-copies). For a restore, you
+    /// can also [select a history](docs/backups/restore.md#select-a-history).
     AmbiguousHistory,
     /// The data was read under the CORRUPT alarm.
+    /// Action: [Repair the cluster](docs/fix/damaged-data.md), and take another backup. For a restore, name a good
+    /// backup or the [suspect](docs/backups/back-up.md#suspect-backups) one.
     BackupSuspect,
     /// The cluster is unavailable.
+    /// Action: [Repair the cluster](docs/fix/README.md). If it is Ready, check the endpoints, and that your
+    /// NetworkPolicies let the Pod reach it.
     ClusterUnavailable,
     /// The cluster rejects the credentials.
+    /// Action: Fix the credentials. Under the operator, check the cluster's conditions `AuthReady` and `TLSReady`, and
+    /// enable authentication with `spec.auth`, not by hand.
     ClusterAccessDenied,
     /// The cluster holds other data or has no space, or another import took over.
+    /// Action: Do what the message says. Usually you need a new, empty cluster whose [limits fit the
+    /// data](docs/operate/sizing.md).
     ImportRefused,
     /// The source of a migration cannot be read.
+    /// Action: Check the source's endpoints, its certificate and the network.
     SourceUnavailable,
     /// The source of a migration rejects the credentials.
+    /// Action: Use a user with the role `root`, and a certificate that the source trusts.
     SourceDenied,
     /// The source is no longer the cluster that was copied.
+    /// Action: Check the source's endpoints, or discard the copy with `kvorumctl migrate follow --restart`.
     SourceChanged,
     /// The copy was not promoted, and stays read-only.
+    /// Action: Fix what the message names, and promote again.
     PromotionRefused,
     /// The state of the clusters does not allow this step of a switch. Nothing was changed.
+    /// Action: Fix what the message names, and repeat the step.
     SwitchRefused,
     /// A switch or a return was started and undone. The same cluster serves the clients as before.
+    /// Action: Repeat the command, with a longer `--timeout` or `step.timeoutSeconds` if necessary.
     SwitchAborted,
     /// The target did not report whether it was promoted, so the source stays locked.
+    /// Action: Bring Kvorum back. Then repeat the command, or [unlock the source](docs/fix/switch.md) with
+    /// `migrate unlock`. Do not disarm the source's alarm.
     OutcomeUnknown,
-    /// The command can lose data, and needs the flag that its message names.
+    /// The command can lose data, and needs the flag that its message names. Nothing was changed.
+    /// Action: Read the risk in the message, and add that flag if you accept it.
     ConfirmationRequired,
     /// A local file cannot be read or written.
+    /// Action: Check the path and its free space. A drill's Pod, and one that checks a backup of etcd, needs ephemeral
+    /// storage for the uncompressed snapshot.
     LocalIoError,
     /// The command was stopped, or its Pod was deleted or evicted.
+    /// Action: Repeat the command. If a Pod keeps failing in this way, read its events.
     Interrupted,
     /// The latest point in the store is older than a drill expects.
+    /// Action: Check the schedule's conditions `Archiving` and `Ready`. If they are true, look for a lifecycle rule or
+    /// a job that deletes objects.
     BackupStale,
     /// A drill restored other keys than the cluster had.
+    /// Action: [Check the members, and keep the evidence](docs/fix/backups.md#the-digests-differ).
     DigestMismatch,
     /// A drill has no digest from the cluster to compare with.
+    /// Action: If the CORRUPT alarm is active, [repair the
+    /// cluster](docs/fix/damaged-data.md#the-corrupt-alarm-is-active). If the revision was compacted, take a backup.
+    /// The operator runs the drill again after the schedule's next backup. A drill of etcd needs 3.7 or later.
     ReferenceUnavailable,
     /// The member into which a drill restores did not start, or ran out of memory or disk.
+    /// Action: If the data "does not fit" the cluster's quota or memory limit, a real restore would fail too, so raise
+    /// that limit or delete keys. If only the drill lacks memory or disk, raise `spec.drill.resources`, or choose nodes
+    /// with more ephemeral storage in `spec.pod`.
     DrillMemberFailed,
     /// A reason from a later release.
+    /// Action: Read the message, and upgrade the program that reports this reason.
     #[serde(other)]
     Unknown,
 }
