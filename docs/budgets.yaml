@@ -1,0 +1,92 @@
+# The most words that each hand-written page for users may have. tests/tidy/page_budgets.rs enforces this file.
+# Words are counted as by `wc -w`. Generated pages and blocks, develop/ and decisions/ do not count.
+
+# The sum of `pages`. Lower it with each budget that you lower, and never raise it.
+total: 105498
+
+# The features of 0.8 may add pages or raise budgets by this many words in all.
+allowance: 4700
+
+# The words that those features have taken, such as `backups/restore.md: 150`. They add to the page's entry in `pages`,
+# if it has one.
+features: {}
+
+# If you rewrite a page, lower its budget. If you move text to another page, move its words too.
+pages:
+  README.md: 191
+  SUMMARY.md: 382
+  backups/archive.md: 1873
+  backups/back-up.md: 2209
+  backups/encryption-and-drills.md: 2862
+  backups/history-and-diff.md: 1699
+  backups/restore-in-place.md: 859
+  backups/restore.md: 6010
+  backups/stores.md: 1758
+  backups/undo.md: 2655
+  clients/examples.md: 264
+  clients/gateway.md: 1152
+  clients/leases-and-locks.md: 705
+  clients/recipes.md: 1457
+  clients/rust.md: 806
+  fix/README.md: 1157
+  fix/backups.md: 500
+  fix/certificates.md: 248
+  fix/damaged-data.md: 1399
+  fix/full.md: 1302
+  fix/member.md: 1820
+  fix/nodes.md: 740
+  fix/operator-stuck.md: 1074
+  fix/quorum-on-hosts.md: 2405
+  fix/quorum-on-kubernetes.md: 1677
+  fix/slow.md: 676
+  fix/switch.md: 711
+  hosts/discovery.md: 1016
+  hosts/install.md: 1290
+  hosts/members.md: 1751
+  hosts/tls-and-users.md: 926
+  kubernetes/gitops.md: 2229
+  kubernetes/members.md: 1847
+  kubernetes/operator.md: 1414
+  kubernetes/pause-and-delete.md: 1204
+  kubernetes/platforms.md: 1926
+  kubernetes/plugin.md: 1272
+  kubernetes/production.md: 615
+  kubernetes/settings.md: 1641
+  kubernetes/tls.md: 2507
+  kubernetes/users.md: 1956
+  kubernetes/volumes.md: 970
+  move/README.md: 399
+  move/bitnami.md: 2157
+  move/convert.md: 1805
+  move/migrate.md: 2361
+  move/standby.md: 962
+  move/switch.md: 3578
+  operate/audit-log.md: 961
+  operate/find-the-load.md: 1229
+  operate/monitoring.md: 500
+  operate/sizing.md: 1641
+  operate/tenant-limits.md: 1332
+  operate/tenants.md: 2135
+  operate/upgrade.md: 3061
+  reference/benchmarks.md: 1770
+  reference/certificates.md: 1207
+  reference/chart-values.md: 215
+  reference/commands.md: 83
+  reference/files.md: 823
+  reference/flags.md: 76
+  reference/kvorumctl.md: 1202
+  reference/labels.md: 1080
+  reference/limits.md: 2742
+  reference/metrics.md: 148
+  reference/names.md: 648
+  reference/permissions.md: 1346
+  reference/reasons.md: 275
+  reference/server.md: 1895
+  reference/storage.md: 2277
+  start/backup-tutorial.md: 577
+  start/compatibility.md: 1530
+  start/guarantees.md: 1318
+  start/install.md: 1302
+  start/is-it-for-you.md: 362
+  start/on-kubernetes.md: 627
+  start/on-one-machine.md: 719
