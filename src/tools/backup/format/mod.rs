@@ -15,6 +15,7 @@
 pub(crate) mod ancestry;
 pub(crate) mod dead_records;
 pub(crate) mod envelope;
+mod fields;
 pub(crate) mod jumps;
 pub(crate) mod key_digest;
 pub(crate) mod label;

@@ -4,7 +4,7 @@
 //! In an encrypted chain, each segment is inside an [`Envelope`].
 
 use std::collections::BTreeMap;
-use std::io::Write;
+use std::io::{self, BufRead, BufReader, Write};
 
 use aws_lc_rs::digest::{Context, SHA256};
 use bytes::Bytes;
@@ -15,6 +15,7 @@ use prost::Message;
 
 use super::COMPRESSION_LEVEL;
 use super::envelope::Envelope;
+use super::fields::{Fields, Shape};
 use super::layout::SegmentName;
 use super::witness::Witness;
 use crate::encryption::{Identities, Keys};
@@ -22,6 +23,15 @@ use crate::error::Result;
 
 /// A revision whose time is known less precisely than this is in a gap.
 pub(crate) const TIME_RESOLUTION: SignedDuration = SignedDuration::from_secs(1);
+
+const WRONG_REVISIONS: &str = "its revisions do not match its name";
+
+const RECORDS: u64 = 1;
+const LEASE_TTLS: u64 = 2;
+const KEY_VALUE: Shape = Shape::Message(&[(1, Shape::Data), (5, Shape::Data)]);
+const EVENT: Shape = Shape::Message(&[(2, KEY_VALUE), (3, KEY_VALUE)]);
+/// The way from a segment to the keys and values, which are all that compresses without limit.
+const SHAPE: &[(u64, Shape)] = &[(RECORDS, Shape::Message(&[(3, EVENT)]))];
 
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Segment {
@@ -110,15 +120,14 @@ impl Segment {
     }
 
     pub(crate) fn decompress(chain: &str, name: SegmentName, bytes: &[u8]) -> Result<Segment> {
-        Self::parse(chain, name, decompress(chain, name, bytes)?)
+        decompress(chain, name, bytes)?.0.check_complete(chain, name)
     }
 
-    fn parse(chain: &str, name: SegmentName, message: Bytes) -> Result<Segment> {
-        let segment = Segment::decode(message).map_err(|error| damaged(chain, name, error))?;
-        if !segment.records.iter().map(|record| record.revision).eq((name.after..=name.last).skip(1)) {
-            return Err(damaged(chain, name, "its revisions do not match its name"));
+    fn check_complete(self, chain: &str, name: SegmentName) -> Result<Segment> {
+        if self.records.last().map_or(name.after, |record| record.revision) != name.last {
+            return Err(damaged(chain, name, WRONG_REVISIONS));
         }
-        Ok(segment)
+        Ok(self)
     }
 }
 
@@ -148,8 +157,43 @@ fn compress(message: &impl Message) -> Bytes {
     compress().expect("compression in memory does not fail").into_boxed_slice().into()
 }
 
-fn decompress(chain: &str, name: SegmentName, bytes: &[u8]) -> Result<Bytes> {
-    zstd::decode_all(bytes).map(Bytes::from).map_err(|error| damaged(chain, name, error))
+fn decompress(chain: &str, name: SegmentName, bytes: &[u8]) -> Result<(Segment, Envelope)> {
+    // Apart from records and leases, a segment has only ciphertext, digests and IDs, and those hardly compress.
+    let metadata_bytes_max = (1 << 20) + 8 * bytes.len() as u64;
+    let input = zstd::Decoder::with_buffer(bytes).map(BufReader::new);
+    input
+        .and_then(|input| decode(input, name, metadata_bytes_max))
+        .map_err(|error| damaged(chain, name, error))
+}
+
+/// Decodes a stream as both forms of a segment, and stops at the first field that neither can have.
+fn decode(
+    input: impl BufRead,
+    name: SegmentName,
+    metadata_bytes_max: u64,
+) -> io::Result<(Segment, Envelope)> {
+    let mut fields = Fields::new(input, SHAPE, metadata_bytes_max);
+    let mut segment = Segment::default();
+    let mut envelope = Envelope::default();
+    let mut revisions = (name.after..=name.last).skip(1);
+    let mut metadata_bytes = 0;
+    while let Some((number, field)) = fields.read()? {
+        segment.merge(field.clone()).map_err(io::Error::other)?;
+        match number {
+            RECORDS if segment.records.last().map(|record| record.revision) != revisions.next() => {
+                return Err(io::Error::other(WRONG_REVISIONS));
+            }
+            RECORDS | LEASE_TTLS => {}
+            _ => {
+                metadata_bytes += field.len() as u64;
+                if metadata_bytes > metadata_bytes_max {
+                    return Err(io::Error::other("it has more metadata than any segment of its size"));
+                }
+                envelope.merge(field).map_err(io::Error::other)?;
+            }
+        }
+    }
+    Ok((segment, envelope))
 }
 
 /// An intact segment, as far as it can be read without a private key.
@@ -165,10 +209,9 @@ impl Stored {
     }
 
     pub(crate) fn decode(chain: &str, name: SegmentName, bytes: &[u8]) -> Result<Stored> {
-        let message = decompress(chain, name, bytes)?;
-        let envelope = Envelope::decode(message.clone()).map_err(|error| damaged(chain, name, error))?;
+        let (segment, envelope) = decompress(chain, name, bytes)?;
         if envelope.ciphertext.is_empty() {
-            return Segment::parse(chain, name, message).map(Self::Plain);
+            return segment.check_complete(chain, name).map(Self::Plain);
         }
         envelope.check(name).map_err(|problem| damaged(chain, name, problem))?;
         Ok(Self::Encrypted(envelope))
@@ -195,6 +238,8 @@ pub(crate) fn damaged(chain: &str, name: SegmentName, problem: impl std::fmt::Di
 
 #[cfg(test)]
 mod tests {
+    use kvorum_proto::mvccpb::KeyValue;
+
     use super::*;
 
     #[test]
@@ -205,6 +250,45 @@ mod tests {
         let name = SegmentName { after: 7, last: 8, time: Timestamp::UNIX_EPOCH };
         assert!(segment.continues(name, 7, &[7]) && segment.continues(name, 8, &own));
         assert!(!segment.continues(name, 7, &[6]) && !segment.continues(name, 8, &[6]));
+    }
+
+    #[test]
+    fn invalid_content_fails_before_the_rest_is_unpacked() {
+        const LENGTH: u64 = 1 << 31;
+        let huge = |key: u8, length: u64| {
+            let mut start = vec![key];
+            prost::encode_length_delimiter(length as usize, &mut start).unwrap();
+            start
+        };
+        let in_event = [huge(0x0a, LENGTH), huge(0x1a, LENGTH - 6)].concat();
+        let name = SegmentName { after: 7, last: 8, time: Timestamp::UNIX_EPOCH };
+        for (what, start, filler) in [
+            ("zeros", Vec::new(), 0),
+            ("an endless number", Vec::new(), 0xff),
+            ("a record of zeros", huge(0x0a, LENGTH), 0),
+            ("an event of zeros", in_event.clone(), 0),
+            ("a field beyond its event", [in_event, huge(0x12, LENGTH)].concat(), 8),
+            ("a digest", huge(0x1a, LENGTH), 0),
+            ("a ciphertext", huge(0x32, LENGTH), 0),
+            ("digest after digest", Vec::new(), 0x1a),
+            ("another revision", vec![0x0a, 2, 8, 9], 0x28),
+        ] {
+            let mut rest = io::Read::take(io::repeat(filler), LENGTH);
+            let input = BufReader::new(io::Read::chain(&start[..], &mut rest));
+            assert!(decode(input, name, 1000).is_err(), "{what}");
+            assert!(LENGTH - rest.limit() < 1 << 16, "{what}");
+        }
+    }
+
+    #[test]
+    fn a_valid_segment_can_have_any_size() {
+        let pair = KeyValue { key: "a".into(), value: vec![0; 40 << 20].into(), ..Default::default() };
+        let events = vec![Event { kv: Some(pair), ..Default::default() }];
+        let records = vec![Record { revision: 8, events, ..Default::default() }];
+        let lease_ttls = (0..200_000).map(|id| (id, 60)).collect();
+        let segment = Segment { records, lease_ttls, ..Default::default() };
+        let name = SegmentName { after: 7, last: 8, time: Timestamp::UNIX_EPOCH };
+        assert!(Segment::decompress("c", name, &segment.compress()).unwrap() == segment);
     }
 
     #[test]
