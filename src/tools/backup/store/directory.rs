@@ -219,6 +219,30 @@ mod tests {
         assert_eq!(Vec::from_iter(tree(&root).iter().map(|path| owner(path))), [owner(""); 7]);
     }
 
+    /// A directory that can be written but not read cannot be opened for a sync.
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn a_file_whose_directory_was_not_synced_is_not_stored() {
+        let (root, store) = store_with(&["backups/a/snapshot"]);
+        let set_mode =
+            |mode| fs::set_permissions(root.path().join("backups/a"), fs::Permissions::from_mode(mode));
+        // Root ignores the mode unless the thread that writes gives up its capabilities.
+        let obey_modes = || {
+            let mut sets = rustix::thread::capabilities(None).unwrap();
+            sets.effective = rustix::thread::CapabilitySet::empty();
+            rustix::thread::set_capabilities(None, sets).unwrap();
+        };
+        let runtime =
+            tokio::runtime::Builder::new_current_thread().on_thread_start(obey_modes).build().unwrap();
+        let put = || runtime.block_on(store.put_if_absent("backups/a/manifest.json", "data".into()));
+        set_mode(0o300).unwrap();
+        let failed = put();
+        set_mode(0o700).unwrap();
+        assert!(failed.unwrap_err().message.contains("cannot write backups/a/manifest.json"));
+        assert_eq!(tree(&root), ["backups", "backups/a", "backups/a/snapshot"]);
+        assert_eq!(put().unwrap(), "data");
+    }
+
     #[test]
     fn a_denied_directory_gets_no_advice_about_credentials() {
         let (_root, store) = store_with(&[]);

@@ -121,16 +121,29 @@ impl Store {
         Err(self.error("write", path, &error))
     }
 
-    /// Writes an object unless it exists, and returns what the store holds afterwards.
+    /// Writes an object unless it exists, and returns what the store holds afterwards. The bytes must be unique to
+    /// this write, because it removes such a file if it fails.
     pub(crate) async fn put_if_absent(&self, path: &str, bytes: Bytes) -> Result<Bytes> {
         // Some services have no conditional writes, and some file systems no hard links. The read below decides.
         let written = self.write(path, bytes.clone(), PutMode::Create).await;
-        match self.get(path).await {
-            Ok(Some(stored)) => Ok(stored),
-            Ok(None) => self.put(path, bytes.clone()).await.map(|()| bytes),
-            Err(_) if written.is_ok() => Ok(bytes),
-            Err(error) => Err(error),
+        let stored = match self.get(path).await {
+            Ok(stored) => stored,
+            Err(_) if written.is_ok() => return Ok(bytes),
+            Err(error) => return Err(error),
+        };
+        let written = match stored {
+            Some(stored) if self.root.is_none() || stored != bytes => return Ok(stored),
+            Some(_) => written.map_err(|error| self.error("write", path, &error)),
+            None => self.put(path, bytes.clone()).await,
+        };
+        // A file gets its name before its directory is synced. If that fails, a power cut can still remove it.
+        if written.is_err()
+            && self.root.is_some()
+            && self.get(path).await.is_ok_and(|stored| stored.as_ref() == Some(&bytes))
+        {
+            let _ = self.delete([path.to_owned()]).await;
         }
+        written.map(|()| bytes)
     }
 
     async fn write(&self, path: &str, bytes: Bytes, mode: PutMode) -> Result<(), Error> {
