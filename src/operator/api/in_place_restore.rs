@@ -61,8 +61,9 @@ pub struct InPlaceRestore {
 
     /// Risks that must not stop the restore. `OldAccess` uses the restored point's users and roles in place of the
     /// newest. `LostAccessChanges` goes on although their last changes are in no backup. `OpenAccess` leaves
-    /// authentication disabled. `LostLimits` goes on without tenant limits. `spec.auth` implies `LostAccessChanges` and
-    /// `OpenAccess`, because the operator applies it again.
+    /// authentication disabled. `LostLimits` goes on without tenant limits. `WithheldObjects` skips objects that the store
+    /// denies or keeps in an archive tier. `spec.auth` implies `LostAccessChanges` and `OpenAccess`, because
+    /// the operator applies it again.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), inner(length(max = 32), regex(pattern = RISK_PATTERN)))]
     pub accept: Vec<String>,

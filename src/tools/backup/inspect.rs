@@ -10,17 +10,23 @@ use kvorum_core::transfer::{
 use serde::Serialize;
 
 use crate::catalog::Catalog;
+use crate::catalog::withheld::{Summary, Withheld};
 use crate::error::Result;
 use crate::format::role::Role;
 use crate::format::tenants;
 use crate::history::{Histories, History};
 use crate::legacy::audit;
 use crate::progress::Progress;
+use crate::restore::caveat::SKIPPED_WITHHELD;
 use crate::restore::plan::{self, Plan};
+use crate::restore::withheld::{self, Purpose};
 use crate::restore::{Planned, Preview, Selection, access, preview};
 use crate::scanner::check_backup;
 use crate::store::Store;
 use crate::{download, drilled_keys, plaintext, segments};
+
+/// Limits the warning about withheld objects, so that it does not displace the histories.
+const WITHHELD_NAMES_MAX: usize = 8;
 
 /// The operator reads only the last 4 kB of its JSON, so the histories and the warnings must stay at the end.
 #[derive(Debug, Serialize)]
@@ -29,11 +35,17 @@ pub struct Listing {
     /// Oldest first.
     pub backups: Vec<ListedBackup>,
     pub windows: Vec<ListedWindow>,
+    /// The objects that the store did not serve, by the names that `backup delete` takes. The other lists lack them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub withheld: Vec<String>,
     /// Oldest first.
     pub histories: Vec<ListedHistory>,
     /// The objects that cannot be used, the backups from a wrong clock, keys that no drill has used, and plaintext
     /// archives in an encrypted store.
     pub warnings: Vec<String>,
+    /// An object was withheld by a transient error, so the next listing may show more.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub transient_failure: bool,
     /// Writers refuse to store plaintext.
     pub requires_encryption: bool,
     /// The store requires encryption or has encrypted objects, listed or not.
@@ -157,6 +169,8 @@ fn listing(catalog: &Catalog, selection: &Selection) -> Listing {
     };
     let baseless =
         catalog.orphans.iter().filter(|orphan| orphan.error.is_none() && orphan.chain.last_revision() > 1);
+    let damaged_segments =
+        selected.iter().flat_map(|history| &history.chains).flat_map(|chain| &chain.damage);
     let future =
         backups.iter().filter(|backup| backup.info().time.duration_since(backup.time()).as_mins() > 0);
     Listing {
@@ -164,7 +178,10 @@ fn listing(catalog: &Catalog, selection: &Selection) -> Listing {
         expects_encryption: plaintext::has_ciphertext(catalog),
         windows: selected.iter().flat_map(windows).collect(),
         histories: selected.iter().map(describe).collect(),
-        warnings: (catalog.errors().chain(catalog.missing_evidence.get()).map(ToString::to_string))
+        withheld: catalog.withheld.iter().map(Withheld::name).collect(),
+        transient_failure: catalog.withheld.iter().any(Withheld::is_transient),
+        warnings: (warn_of_withheld(catalog).into_iter())
+            .chain(catalog.errors().chain(damaged_segments).map(ToString::to_string))
             .chain(baseless.map(|orphan| format!("chain {} has no base backup", orphan.chain.id)))
             .chain(future.map(|backup| {
                 format!(
@@ -182,6 +199,18 @@ fn listing(catalog: &Catalog, selection: &Selection) -> Listing {
             })
             .collect(),
     }
+}
+
+fn warn_of_withheld(catalog: &Catalog) -> Option<String> {
+    let found = Summary::of(&catalog.withheld)?;
+    let names = Vec::from_iter(catalog.withheld.iter().take(WITHHELD_NAMES_MAX).map(Withheld::name));
+    let rest = if names.len() < catalog.withheld.len() { ", and others that `-w json` lists" } else { "" };
+    Some(format!(
+        "the list may be incomplete, because {} ({:.400}{rest}): {:.500}",
+        found.describe(),
+        names.join(", "),
+        found.first.error.message
+    ))
 }
 
 fn windows(history: &History<'_>) -> Vec<ListedWindow> {
@@ -214,7 +243,10 @@ pub async fn verify(
     progress: &Progress,
 ) -> Result<Verification> {
     let catalog = &audit::load_catalog(store, scratch).await?;
-    let plan = plan::prepare(store, catalog, selection).await?;
+    let plan = plan::prepare(store, catalog, selection).await;
+    let plan = plan.map_err(|error| withheld::explain(catalog, selection, error))?;
+    // This fails in place of a question, because the point that it would verify may be the wrong one.
+    accepted.require_all(Planned { store, catalog, selection, plan: &plan }.assess_withheld()?)?;
     let chain = catalog.chain(&plan.chain).filter(|_| !plan.segments.is_empty());
     let plaintext = match (plan.base.is_encrypted(), chain.map(|chain| chain.header.encryption.is_some())) {
         (true, Some(false)) => Some("archive"),
@@ -284,7 +316,7 @@ async fn verify_ciphertext(
 }
 
 /// Saves the named or newest backup as a plain etcd snapshot. If this fails, `output` stays as it was.
-/// Also returns a warning if the file lacks a part of the backup.
+/// Also returns a warning if the file lacks a part of the backup, or withheld objects were skipped.
 pub async fn fetch(
     store: &Store,
     selection: &Selection,
@@ -301,8 +333,12 @@ pub async fn fetch(
     }
     let directory = output.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let catalog = audit::load_catalog(store, directory).await?;
-    let manifest = &plan::newest_backup(&catalog, selection)?.manifest;
-    access::check_file(&catalog, manifest, accepted)?;
+    let backup = plan::newest_backup(&catalog, selection);
+    let plan = Plan::backup_only(backup.map_err(|error| withheld::explain(&catalog, selection, error))?);
+    let manifest = &plan.base;
+    let skipped = withheld::find(&catalog, selection, &plan, Purpose::Fetch);
+    let risks = [access::assess_file(&catalog, manifest), withheld::assess(&skipped, &plan)?];
+    accepted.require_all(risks.into_iter().flatten())?;
     let file = tempfile::Builder::new().suffix(".part").tempfile_in(directory).map_err(failed)?;
     download::read_backup(store, manifest, file.reopen().map_err(failed)?, progress).await?;
     file.as_file().sync_all().map_err(failed)?;
@@ -315,5 +351,6 @@ pub async fn fetch(
             output.display()
         )
     });
-    Ok((manifest.info.clone(), warning))
+    let warnings = (!skipped.is_empty()).then(|| SKIPPED_WITHHELD.to_owned()).into_iter().chain(warning);
+    Ok((manifest.info.clone(), warnings.reduce(|first, next| first + ". Also, " + &next)))
 }

@@ -3,17 +3,21 @@
 //! Each writer has its own flags, so one of them can lack the recipients. That writer refuses to follow an encrypted
 //! backup, unless the user accepts that. It always refuses if the owner has marked the store with the empty object
 //! [`REQUIRE_ENCRYPTION`].
+//!
+//! A listing is enough for both: it shows the mark, and the name of an encrypted snapshot ends with `.age`.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use futures::TryStreamExt;
 use jiff::{SignedDuration, Timestamp};
 use kvorum_core::transfer::{Accepted, FailureReason as Reason, Risk};
 use serde::Serialize;
 
-use crate::catalog::{Backup, Catalog, Chain};
+use crate::catalog::withheld::is_withheld;
+use crate::catalog::{Backup, Catalog, Chain, Unreadable};
 use crate::error::Result;
-use crate::format::layout::REQUIRE_ENCRYPTION;
+use crate::format::layout::{POLICY, REQUIRE_ENCRYPTION};
 use crate::store::Store;
 
 /// Twice the longest flush interval. A chain that is silent for longer has no archiver.
@@ -37,16 +41,21 @@ pub async fn require_encryption(store: &Store, requires_encryption: bool) -> Res
     }
     Ok(EncryptionPolicy {
         requires_encryption,
-        plaintext_backups: catalog.backups.iter().filter(|backup| !backup.manifest.is_encrypted()).count(),
+        plaintext_backups: catalog.backups.iter().filter(|backup| !backup.manifest.is_encrypted()).count()
+            + catalog.unread_backups().filter(|entry| !entry.is_encrypted()).count(),
         plaintext_chains: chains(&catalog).filter(|chain| chain.header.encryption.is_none()).count(),
     })
 }
 
 pub(crate) async fn is_refused(store: &Store) -> Result<bool> {
-    match store.get(REQUIRE_ENCRYPTION).await {
-        // S3 denies the read of a missing object to a client that may not list the whole bucket.
-        Err(error) if error.reason == Reason::StoreAccessDenied => Ok(false),
-        mark => Ok(mark?.is_some()),
+    let error = match store.get(REQUIRE_ENCRYPTION).await {
+        Err(error) if is_withheld(&error) && !error.reason.is_transient() => error,
+        mark => return Ok(mark?.is_some()),
+    };
+    match store.list(POLICY).try_any(|object| std::future::ready(object.path == REQUIRE_ENCRYPTION)).await {
+        // S3 denies the read of a missing object to a client that may not list, so such a client learns nothing.
+        Err(unlisted) if [unlisted.reason, error.reason] == [Reason::StoreAccessDenied; 2] => Ok(false),
+        is_listed => is_listed,
     }
 }
 
@@ -69,22 +78,48 @@ pub(crate) fn check_newest(
     schedule: Option<&str>,
     accepted: &Accepted,
 ) -> Result<()> {
-    let by_time = |backup: &&Backup| backup.time();
-    let own = schedule.and_then(|schedule| {
-        let newest =
-            catalog.backups.iter().filter(|backup| backup.belongs_to(schedule)).max_by_key(by_time)?;
-        Some((newest, format!("of schedule {schedule}")))
-    });
-    match own.or_else(|| Some((catalog.backups.iter().max_by_key(by_time)?, "in the store".to_owned()))) {
-        Some((newest, scope)) if newest.manifest.is_encrypted() && !store.keys.encrypts() => accepted.require(
-            Risk::Plaintext,
-            format!(
-                "refusing to store plaintext, because backup {}, the newest {scope}, is encrypted; add --encrypt-to",
-                newest.info().name
-            ),
-        ),
-        _ => Ok(()),
+    if store.keys.encrypts() {
+        return Ok(());
     }
+    let own =
+        schedule.and_then(|name| Some((find_newest(catalog, schedule)?, format!("of schedule {name}"))));
+    let newest = own.or_else(|| Some((find_newest(catalog, None)?, "in the store".to_owned())));
+    let cause = match newest {
+        Some((Newest::Read(backup), scope)) if backup.manifest.is_encrypted() => {
+            format!("backup {}, the newest {scope}, is encrypted", backup.info().name)
+        }
+        Some((Newest::Unread(entry), scope)) if entry.is_encrypted() => format!(
+            "backup {} is encrypted, and may be the newest {scope} ({:.350})",
+            entry.name, entry.error.message
+        ),
+        _ => return Ok(()),
+    };
+    accepted
+        .require(Risk::Plaintext, format!("refusing to store plaintext, because {cause}; add --encrypt-to"))
+}
+
+enum Newest<'a> {
+    Read(&'a Backup),
+    Unread(&'a Unreadable),
+}
+
+/// An encrypted backup whose manifest cannot be read counts for every schedule, and wins if the order is unknown.
+fn find_newest<'a>(catalog: &'a Catalog, schedule: Option<&str>) -> Option<Newest<'a>> {
+    let own = catalog.backups.iter().filter(|backup| schedule.is_none_or(|name| backup.belongs_to(name)));
+    let read = own.max_by_key(|backup| backup.time());
+    let may_be_newest = |entry: &&Unreadable| match entry.is_encrypted() {
+        true => read.is_none_or(|read| entry.may_follow(read.time())),
+        false => {
+            entry.snapshot.is_some()
+                && schedule.is_none_or(|name| entry.may_be_of(name))
+                && read.is_none_or(|read| entry.time > read.time())
+        }
+    };
+    let unread = catalog.unread_backups().filter(may_be_newest);
+    unread
+        .max_by_key(|entry| (entry.time, entry.is_encrypted()))
+        .map(Newest::Unread)
+        .or(read.map(Newest::Read))
 }
 
 /// Returns a warning for each schedule whose archiver may still be writing plaintext.
@@ -111,6 +146,7 @@ pub(crate) fn warn_of_archivers(catalog: &Catalog, now: Timestamp) -> Vec<String
 
 pub(crate) fn has_ciphertext(catalog: &Catalog) -> bool {
     catalog.backups.iter().any(|backup| backup.manifest.is_encrypted())
+        || catalog.unread_backups().any(Unreadable::is_encrypted)
         || chains(catalog).any(|chain| chain.header.encryption.is_some())
 }
 

@@ -15,6 +15,7 @@ use kvorum_core::transfer::{Accepted, BackupInfo, FailureReason as Reason, Prune
 use kvorum_transfer::ScratchFile;
 use serde::Serialize;
 
+use crate::catalog::withheld::is_withheld;
 use crate::catalog::{Backup, Catalog, infer};
 use crate::download::{self, ChecksumWriter};
 use crate::error::Result;
@@ -86,6 +87,10 @@ pub async fn save(
         Ok(catalog) => catalog,
         // The backup then names no history, and readers infer one.
         Err(error) if error.reason == Reason::StoreAccessDenied => {
+            match Catalog::load_only_backups(store).await {
+                Err(error) if error.reason == Reason::StoreAccessDenied => {}
+                backups => save.check_plaintext(&backups?)?,
+            }
             let manifest = save.save_once(None).await?;
             let prune_error = save.options.retention.is_some().then_some(error);
             return Ok(save.report(&manifest, SaveResult { prune_error, ..Default::default() }).await);
@@ -94,11 +99,11 @@ pub async fn save(
     };
     save.check_plaintext(&catalog)?;
     let mut made_space = PruneResult::default();
-    let manifest = match save.save_once(Some(&catalog)).await {
+    let manifest = match save.save_once(Some(&mut catalog)).await {
         Err(error) if error.reason == Reason::StoreFull => {
             made_space = save.make_space(catalog.clone()).await.ok_or(error)?;
             catalog = Catalog::load_with_leaderships(store).await?;
-            save.save_once(Some(&catalog)).await?
+            save.save_once(Some(&mut catalog)).await?
         }
         result => result?,
     };
@@ -180,14 +185,18 @@ impl Save<'_> {
     }
 
     /// Returns the stored manifest of this request.
-    async fn save_once(&self, catalog: Option<&Catalog>) -> Result<Manifest> {
+    async fn save_once(&self, catalog: Option<&mut Catalog>) -> Result<Manifest> {
         let (store, name, path) = (self.store, &self.name, Manifest::path(&self.name));
         // Some stores deny a read of a missing object, so the listing decides if there is one.
-        let existing = match catalog.map(|catalog| catalog.backup(name)) {
+        let existing = match catalog.as_deref().map(|catalog| catalog.backup(name)) {
             Some(Ok(backup)) => Some(Ok(backup.manifest.clone())),
-            Some(Err(error)) if error.reason.is_transient() => return Err(error),
+            Some(Err(error)) if is_withheld(&error) => return Err(error),
             Some(Err(error)) => (error.reason != Reason::BackupNotFound).then_some(Err(error)),
-            None => store.get(&path).await?.map(|bytes| Manifest::decode(name, &bytes)),
+            None => match store.get(&path).await {
+                // Without a listing, the conditional write of the manifest decides.
+                Err(error) if error.reason == Reason::StoreAccessDenied => None,
+                stored => stored?.map(|bytes| Manifest::decode(name, &bytes)),
+            },
         };
         let is_repeated = existing.is_some();
         let stored = match existing {
@@ -217,7 +226,7 @@ impl Save<'_> {
     }
 
     /// Returns the manifest that the store has afterwards, which is another if a concurrent save came first.
-    async fn write_backup(&self, catalog: Option<&Catalog>) -> Result<bytes::Bytes> {
+    async fn write_backup(&self, mut catalog: Option<&mut Catalog>) -> Result<bytes::Bytes> {
         let member = Member::choose(self.client).await?;
         if member.is_etcd() {
             // An unusable directory then costs the cluster no snapshot.
@@ -227,11 +236,11 @@ impl Save<'_> {
         let source = member.as_source();
         // Corrupt records would start a new history, so the incarnation decides alone.
         let is_comparable = manifest.info.suspect.is_none() || manifest.incarnation.is_empty();
-        let samples = match catalog.filter(|_| is_comparable) {
-            Some(catalog) => {
+        let samples = match catalog.as_deref_mut() {
+            Some(catalog) if is_comparable => {
                 evidence::read_samples(self.store, catalog, &source, &self.options.scratch_dir).await
             }
-            None => BTreeMap::new(),
+            _ => BTreeMap::new(),
         };
         let limits =
             if member.leaderships.is_some() { read_tenant_limits(&member.client).await } else { None };
@@ -246,7 +255,7 @@ impl Save<'_> {
                 return Err(error);
             }
         };
-        if let Some(catalog) = catalog {
+        if let Some(catalog) = catalog.as_deref() {
             let Identity { history, continues, distinct_from, digest_key_changed } =
                 source.identify(catalog, &Histories::of(catalog), &scan, &samples, Timestamp::now());
             (manifest.info.history, manifest.continues, manifest.distinct_from) =
@@ -326,15 +335,15 @@ impl Save<'_> {
     }
 
     /// Applies the retention before the backup. Returns whether another attempt makes sense.
-    async fn make_space(&self, catalog: Catalog) -> Option<PruneResult> {
+    async fn make_space(&self, mut catalog: Catalog) -> Option<PruneResult> {
         let retention = self.options.retention.as_ref()?;
-        let history = self.identify_locally(&catalog).await.ok()??;
+        let history = self.identify_locally(&mut catalog).await.ok()??;
         let pruned = self.pruning(retention).run(catalog, Scope { history: &history, saved: None }).await;
         Some(pruned.ok()?.result)
     }
 
     /// Finds the cluster's history from a snapshot that is not uploaded. Returns `None` if it must not prune.
-    async fn identify_locally(&self, catalog: &Catalog) -> Result<Option<String>> {
+    async fn identify_locally(&self, catalog: &mut Catalog) -> Result<Option<String>> {
         let (member, scratch) = (Member::choose(self.client).await?, &self.options.scratch_dir);
         let (source, mut manifest) = (member.as_source(), Manifest::default());
         let samples = evidence::read_samples(self.store, catalog, &source, scratch).await;
@@ -350,7 +359,10 @@ impl Save<'_> {
     async fn finish(&self, catalog: Catalog, manifest: &Manifest) -> SaveResult {
         let backup = manifest.info.clone();
         let refusal = check_own_history(&catalog, &backup.history, manifest.away_at.as_deref()).err();
-        let unrelated = Some(Histories::of(&catalog).unrelated_to(&backup.history));
+        // The report advises deleting the other histories, and a withheld document may show that they are related.
+        let unrelated = Histories::of(&catalog).unrelated_to(&backup.history);
+        let is_known = catalog.withheld_documents().is_none_or(|found| !found.first.is_transient());
+        let unrelated = is_known.then_some(unrelated);
         let (mut pruned, mut prune_error) = (None, None);
         match self.options.retention.as_ref().filter(|_| backup.suspect.is_none()) {
             Some(_) if refusal.is_some() => prune_error = refusal,

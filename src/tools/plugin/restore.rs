@@ -28,7 +28,7 @@ pub(crate) struct Args {
     /// The cluster is a copy, so later restores keep choosing the original's backups
     #[arg(long)]
     copy: bool,
-    /// Risks that must not stop the restore: OldAccess, LostAccessChanges, OpenAccess or LostLimits
+    /// Risks that must not stop the restore: OldAccess, LostAccessChanges, OpenAccess, LostLimits or WithheldObjects
     #[arg(long, value_name = "NAMES", value_delimiter = ',', value_parser = parse_risk)]
     accept: Vec<String>,
     /// Renumber revisions of more than 14 digits. Fencing tokens fall, and all clients must restart

@@ -24,6 +24,7 @@ mod scripted_s3;
 mod store_faults;
 mod streaming;
 mod undo;
+mod withheld;
 
 use std::fs;
 use std::time::Duration;

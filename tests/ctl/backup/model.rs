@@ -10,6 +10,7 @@
 //! Schedules with an odd seed compact after every step, so that no old record can tell two histories apart.
 //!
 //! A third of the schedules use a [bucket] with faults in place of a directory, and half of those buckets are write-once.
+//! A bucket also has each kind of object [withheld] from some commands.
 //!
 //! `KVORUM_SEED` sets the first seed or is `new`, and `KVORUM_BACKUP_SCHEDULES` sets how many run.
 
@@ -19,6 +20,7 @@ mod pressure;
 mod busy;
 mod undo;
 mod volumes;
+mod withheld;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Range, RangeInclusive};
@@ -206,7 +208,7 @@ impl<'a> Model<'a> {
                 Step::Write => self.write().await,
                 Step::ChangeAccess => self.change_access().await,
                 Step::Save if self.bucket.is_some() && self.random.random_bool(0.4) => {
-                    self.save_beside_unreadable_segments().await
+                    self.withhold_any().await
                 }
                 Step::Save => drop(self.save().await),
                 Step::SaveWithWrongClock if self.bucket.is_none() => self.save_with_wrong_clock().await,

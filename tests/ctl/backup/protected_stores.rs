@@ -34,13 +34,6 @@ fn assert_write_once_bucket_restores(refusal: Fault) {
         assert_eq!(keys(&store.restore("restore").await.0, 0).await, keys(&source, 0).await);
         let saved = store.ok("save --schedule=s --keep-within=7d").await;
         assert!(saved["pruneError"].is_null(), "{saved}");
-
-        s3.script(|_| None);
-        until("the header to replace the marker", WAIT_TIMEOUT, async || {
-            let marker = s3.state().objects.keys().find(|key| key.ends_with(".history")).cloned();
-            holds(marker.is_none(), marker)
-        })
-        .await;
         assert_eq!(store.ok("verify").await["revision"], 2);
     });
 }

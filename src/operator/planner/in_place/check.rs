@@ -72,8 +72,12 @@ pub(super) fn lacks_key(verified: &Verification) -> Option<String> {
 
 /// Returns a message if the restore would refuse until `accept` names a risk.
 pub(super) fn open_question(observed: &Observed, verified: &Verification) -> Option<String> {
-    let question = verified.question.as_ref()?;
-    Some(accept::reword(observed, question).map_or_else(|| question.clone(), |text| text + CONFIRM_AGAIN))
+    verified.question.as_ref().map(|question| reword(observed, question))
+}
+
+/// Replaces the `--accept` in a message of the verification, if it has one, with the edit that has the same effect.
+pub(super) fn reword(observed: &Observed, message: &str) -> String {
+    accept::reword(observed, message).map_or_else(|| message.to_owned(), |text| text + CONFIRM_AGAIN)
 }
 
 /// Returns a message if the load has refused such a risk. The archiver runs until the old members stop, so a change of

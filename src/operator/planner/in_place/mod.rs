@@ -215,7 +215,7 @@ fn verify(observed: &Observed, current: CurrentRestore, actions: &mut Vec<Action
     }
     let start_failure = observed.import.start_failures.get(&JobKind::Verify);
     match (&run, admission, start_failure) {
-        (Run::Failed(cause), ..) => return Err(cause.message.clone()),
+        (Run::Failed(cause), ..) => return Err(check::reword(observed, &cause.message)),
         (Run::Succeeded(result), Some(admission), _) => {
             let verified: Verification =
                 job::result(result, &name, "spec.image").map_err(|cause| cause.message)?;

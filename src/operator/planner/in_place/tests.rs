@@ -207,6 +207,16 @@ fn a_question_of_the_verification_stops_no_member() {
 }
 
 #[test]
+fn a_verification_that_a_withheld_object_stops_names_the_field() {
+    let mut cluster = Cluster::verifying();
+    let message = "the store withholds a manifest, or add --accept=WithheldObjects".into();
+    cluster.finish(JobKind::Verify, JobState::Failed(Failure { reason: HelperReason::PodFailed, message }));
+    cluster.assert_idle();
+    let last = cluster.status().last.unwrap();
+    assert_eq!(import::accept::asked_risks(&last.message).to_string(), "WithheldObjects");
+}
+
+#[test]
 fn a_restore_in_place_succeeds_the_cluster_id_that_it_replaces() {
     let old = look(&[]).cluster_id().unwrap();
     let cluster = Cluster::restoring();

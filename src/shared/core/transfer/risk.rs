@@ -30,6 +30,8 @@ pub enum Risk {
     OpenAccess,
     /// Restore without the tenant limits that the backup has.
     LostLimits,
+    /// Skip denied or cold objects, although they may show newer data or newer access rules.
+    WithheldObjects,
     /// Store plaintext after encrypted backups.
     Plaintext,
     /// Delete the only history in a store.
@@ -39,8 +41,8 @@ pub enum Risk {
 }
 
 impl Risk {
-    pub const OF_RESTORE: [Self; 4] =
-        [Self::OldAccess, Self::LostAccessChanges, Self::OpenAccess, Self::LostLimits];
+    pub const OF_RESTORE: [Self; 5] =
+        [Self::OldAccess, Self::LostAccessChanges, Self::OpenAccess, Self::LostLimits, Self::WithheldObjects];
 
     /// Finds a name among the risks of one command.
     pub fn parse(name: &str, known: &[Self]) -> Result<Self, String> {
@@ -111,7 +113,7 @@ mod tests {
     #[test]
     fn one_refusal_names_every_risk_that_is_not_accepted() {
         let found = || Risk::OF_RESTORE.map(|risk| (risk, "x".repeat(600)));
-        let accepted = Accepted::from_iter([Risk::OldAccess, Risk::LostLimits]);
+        let accepted = Accepted::from_iter([Risk::OldAccess, Risk::LostLimits, Risk::WithheldObjects]);
         let refusal = accepted.require_all(found()).unwrap_err();
         assert_eq!(refusal.answers, ["--accept=LostAccessChanges,OpenAccess"]);
         let (_, names) = Accepted::split_refusal(&refusal.message).unwrap();

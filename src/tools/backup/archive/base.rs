@@ -171,16 +171,15 @@ impl<'a> Bases<'a> {
             .iter_mut()
             .filter(|own| own.id == chain.id && !own.header.timeline.epoch.is_empty())
         {
-            own.read_leaderships(store).await?;
+            if let Some(withheld) = own.read_leaderships(store).await {
+                return Err(withheld.error);
+            }
         }
+        catalog.require_served("the archive's base is unknown", |object| object.name() == chain.id)?;
         let stored = catalog.chain(&chain.id).ok_or_else(|| {
             let path = ChainHeader::path(&chain.id);
             Reason::StoreUnavailable.error(format!("cannot read {path} after writing it; check the store"))
         })?;
-        // Kvorum 0.5 reads only the header, and the store may accept it by now.
-        if stored.history_marker.is_some() && self.archiver.write_header(chain).await.is_ok() {
-            let _ = store.delete(stored.history_marker.clone()).await;
-        }
         let histories = Histories::of(&catalog);
         monitor.set_history(&stored.header.history, histories.unrelated_to(&stored.header.history));
         let history = histories.get(&stored.header.history);

@@ -38,8 +38,7 @@ pub(super) async fn fill_gaps(client: &Client, witness: &Witness, segment: &mut 
 
 async fn read_if_clocks_agree(client: &Client) -> Option<TimelineResponse> {
     for _ in 0..READ_ATTEMPTS {
-        // Kvorum 0.5 does not report its clock.
-        let table = read_timeline(client).await.ok().filter(|table| table.now_unix_millis != 0)?;
+        let table = read_timeline(client).await.ok()?;
         if clocks_agree(&table, Timestamp::now()) {
             return Some(table);
         }

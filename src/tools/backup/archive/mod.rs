@@ -34,6 +34,7 @@ use capture::{Capture, ChainEnd, Tip, TipDigest};
 use status::Activity;
 pub use status::{ArchiveEvent, Monitor};
 
+use crate::catalog::withheld::{Subject, Withheld};
 use crate::catalog::{Catalog, Chain};
 use crate::error::Result;
 use crate::format::layout::{self, ChainHeader, Encryption};
@@ -184,8 +185,20 @@ impl Archiver {
         Ok(Some(Tip { revision: name.last, time: chain.end_time(), digest, witness, complete_until }))
     }
 
+    /// A refusal ends the archiver, so a transient error of another schedule's backup is retried instead.
     fn check_plaintext(&self, catalog: &Catalog) -> Result<()> {
-        plaintext::check_newest(&self.store, catalog, Some(&self.schedule), &self.accepted)
+        let check = |catalog: &Catalog| {
+            plaintext::check_newest(&self.store, catalog, Some(&self.schedule), &self.accepted)
+        };
+        let Err(refusal) = check(catalog) else { return Ok(()) };
+        let is_passing = |object: &Withheld| {
+            object.is_transient()
+                && matches!(&object.subject, Subject::Manifest(entry) if !entry.may_be_of(&self.schedule))
+        };
+        let mut lasting = catalog.clone();
+        lasting.withheld.retain(|object| !is_passing(object));
+        check(&lasting)?;
+        catalog.require_served("it is unknown whether plaintext may be stored", is_passing).and(Err(refusal))
     }
 
     async fn write_header(&self, chain: &Chain) -> Result<()> {

@@ -93,8 +93,11 @@ fn has_gone_back(earlier: (i64, Timestamp), (revision, time): (i64, Timestamp)) 
     revision < earlier.0 && !is_concurrent
 }
 
-/// Stores the inferred histories.
+/// Stores the inferred histories, unless a withheld object could lead to others.
 pub(crate) async fn persist(store: &Store, catalog: &Catalog) -> Result<()> {
+    if catalog.withheld.iter().any(|object| catalog.may_change_inference(object)) {
+        return Ok(());
+    }
     let rank = catalog.assignments.values().map(|document| document.rank + 1).max().unwrap_or(0);
     let entries: Vec<_> = catalog.inferred.clone().into_iter().collect();
     for entries in entries.chunks(ASSIGNMENTS_PER_DOCUMENT) {

@@ -1,4 +1,4 @@
-//! Reads a catalog from a store. A document that cannot be read is recorded, and hides nothing else.
+//! Reads a catalog from a store. An unreadable document is recorded as damaged or withheld, and hides nothing else.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -7,11 +7,12 @@ use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use kvorum_core::transfer::{FailureReason as Reason, check_name};
 
-use super::{Backup, Catalog, Chain, Orphan, Unreadable, infer, is_withheld};
+use super::withheld::{Subject, Withheld, is_withheld};
+use super::{Backup, Catalog, Chain, Orphan, Unreadable, infer};
 use crate::error::Result;
 use crate::format::layout::{self, AuthVersion, ChainHeader, DOCUMENT_BYTES_MAX, Manifest, SegmentName};
 use crate::format::role::{Declaration, Role};
-use crate::segments;
+use crate::format::segment::Stored;
 use crate::store::{Object, Store};
 
 const CONCURRENT_READS: usize = 16;
@@ -20,20 +21,27 @@ const CONCURRENT_READS: usize = 16;
 const LAST_SEGMENTS_TRIED: usize = 3;
 
 impl Chain {
-    pub(crate) async fn read_leaderships(&mut self, store: &Store) -> Result<()> {
+    /// Returns the segment that has them if the store withholds it.
+    pub(crate) async fn read_leaderships(&mut self, store: &Store) -> Option<Withheld> {
         let mut names = self.segments.clone();
         names.sort_unstable_by_key(|name| (name.last, name.time));
         for name in names.into_iter().rev().take(LAST_SEGMENTS_TRIED) {
-            match segments::read_stored(store, &self.id, name).await {
+            let Some(bytes) = store.get(&name.path(&self.id)).await.transpose() else { continue };
+            match bytes.and_then(|bytes| Stored::decode(&self.id, name, &bytes)) {
                 Ok(stored) => {
                     self.leaderships = stored.witness().leaderships;
                     break;
                 }
-                Err(error) if is_withheld(&error) => return Err(error),
-                Err(_) => {}
+                Err(error) if is_withheld(&error) => {
+                    return Some(Withheld {
+                        subject: Subject::Segment { chain: self.id.clone(), name },
+                        error,
+                    });
+                }
+                Err(error) => self.damage = Some(error),
             }
         }
-        Ok(())
+        None
     }
 }
 
@@ -41,20 +49,22 @@ impl Catalog {
     /// Also reads the end of each chain that can have leadership IDs.
     pub(crate) async fn load_with_leaderships(store: &Store) -> Result<Catalog> {
         let mut catalog = Catalog::load(store).await?;
-        let mut errors = Vec::new();
         for chain in catalog.chains.iter_mut().filter(|chain| !chain.header.timeline.epoch.is_empty()) {
-            errors.extend(chain.read_leaderships(store).await.err());
-        }
-        // A restore asks again after a transient error, so a permanent one must not hide it.
-        if let Some(error) = errors.into_iter().max_by_key(|error| error.reason.is_transient()) {
-            catalog.missing_evidence = error.into();
+            catalog.withheld.extend(chain.read_leaderships(store).await);
         }
         Ok(catalog)
     }
 
-    pub(crate) async fn load(store: &Store) -> Result<Catalog> {
+    /// Reads only the backups, and infers no histories.
+    pub(crate) async fn load_only_backups(store: &Store) -> Result<Catalog> {
         let mut catalog = Catalog::default();
         catalog.load_backups(store).await?;
+        Ok(catalog)
+    }
+
+    /// Fails only if a listing does.
+    pub(crate) async fn load(store: &Store) -> Result<Catalog> {
+        let mut catalog = Catalog::load_only_backups(store).await?;
         catalog.load_chains(store).await?;
         // This comes last, because retention stores the assignments before it deletes anything.
         catalog.load_assignments(store).await?;
@@ -91,9 +101,12 @@ impl Catalog {
                     });
                 }
                 Some((Err(error), modified)) => {
-                    let snapshot = files.into_iter().find(|(file, _)| layout::is_snapshot(file));
+                    // Each attempt has its own snapshot, and an encrypted one must not go unnoticed.
+                    let snapshots = files.into_iter().filter(|(file, _)| layout::is_snapshot(file));
+                    let snapshot = snapshots
+                        .max_by_key(|(file, object)| (layout::is_encrypted_file(file), object.modified));
                     let time = snapshot.as_ref().map_or(modified, |(_, object)| object.modified);
-                    self.unreadable.push(Unreadable {
+                    self.add_unreadable(Unreadable {
                         name,
                         time,
                         snapshot: snapshot.map(|(file, _)| file),
@@ -107,6 +120,14 @@ impl Catalog {
         }
         self.backups.sort_by_key(Backup::time);
         Ok(())
+    }
+
+    fn add_unreadable(&mut self, entry: Unreadable) {
+        if is_withheld(&entry.error) {
+            self.withhold(Withheld { error: entry.error.clone(), subject: Subject::Manifest(entry.into()) });
+        } else {
+            self.unreadable.push(entry);
+        }
     }
 
     async fn load_chains(&mut self, store: &Store) -> Result<()> {
@@ -158,6 +179,9 @@ impl Catalog {
                 self.orphans.push(Orphan { chain: Chain { header, ..chain }, error: None });
             }
             Ok(header) => self.chains.push(Chain { header, ..chain }),
+            Err(error) if is_withheld(&error) => {
+                self.withhold(Withheld { subject: Subject::Header(chain.into()), error });
+            }
             Err(error) => self.orphans.push(Orphan { chain, error: Some(error) }),
         }
     }
@@ -168,18 +192,22 @@ impl Catalog {
         for object in objects {
             let Some(bytes) = read_document(store, &object).await else { continue };
             if let Some(history) = Declaration::history_of(&object.path) {
-                let role = match bytes.and_then(|bytes| layout::decode::<Declaration>(&object.path, &bytes)) {
-                    Err(error) if error.reason.is_transient() => return Err(error),
-                    // A copy prunes nothing else, and a restore that skips it warns.
-                    declaration => declaration.map_or(Role::Copy, |declaration| declaration.role),
-                };
-                self.roles.insert(history.to_owned(), role);
+                match bytes.and_then(|bytes| layout::decode::<Declaration>(&object.path, &bytes)) {
+                    Err(error) if is_withheld(&error) => {
+                        let subject = Subject::Declaration { history: history.to_owned() };
+                        self.withhold(Withheld { subject, error });
+                    }
+                    // A damaged one counts as a copy, which prunes nothing else. A restore that skips a copy warns.
+                    read => {
+                        self.roles.insert(history.to_owned(), read.map_or(Role::Copy, |read| read.role));
+                    }
+                }
                 continue;
             }
-            match bytes.and_then(|bytes| layout::decode(&object.path, &bytes)) {
-                Ok(assignments) => drop(self.assignments.insert(object.path, assignments)),
-                Err(error) if error.reason.is_transient() => return Err(error),
-                Err(_) => {}
+            let read = bytes.and_then(|bytes| layout::decode(&object.path, &bytes));
+            if let Some(assignments) = self.classify(Subject::Assignments { path: object.path.clone() }, read)
+            {
+                self.assignments.insert(object.path, assignments);
             }
         }
         Ok(())

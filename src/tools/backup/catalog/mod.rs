@@ -5,17 +5,18 @@
 pub(crate) mod gaps;
 pub(crate) mod infer;
 mod load;
+pub(crate) mod withheld;
 
 use std::collections::BTreeMap;
-use std::sync::OnceLock;
 
 use jiff::{SignedDuration, Timestamp};
 use kvorum_core::transfer::{BackupInfo, FailureReason as Reason, Gap, TransferError, Window};
 
 use crate::error::Result;
 use crate::format::ancestry::{Ancestry, End, Leaderships};
-use crate::format::layout::{Assignments, AuthVersion, ChainHeader, Manifest, SegmentName};
+use crate::format::layout::{self, Assignments, AuthVersion, ChainHeader, Manifest, SegmentName, Timeline};
 use crate::format::role::Role;
+use withheld::Withheld;
 
 /// Every backup and every chain in `chains` has a history, either its own or one from `infer`.
 #[derive(Clone, Debug, Default)]
@@ -24,6 +25,7 @@ pub(crate) struct Catalog {
     pub backups: Vec<Backup>,
     pub chains: Vec<Chain>,
     pub orphans: Vec<Orphan>,
+    /// The backups whose manifest is damaged or from a newer release.
     pub unreadable: Vec<Unreadable>,
     /// The objects in backup directories that no manifest refers to, with their modification times.
     pub unreferenced: Vec<(String, Timestamp)>,
@@ -33,8 +35,8 @@ pub(crate) struct Catalog {
     pub inferred: BTreeMap<String, String>,
     /// The declarations by history ID.
     pub roles: BTreeMap<String, Role>,
-    /// Why the store did not serve an object that could show a fork. Retention then deletes nothing.
-    pub missing_evidence: OnceLock<TransferError>,
+    /// The objects that the store did not serve. The other fields say nothing about them.
+    pub withheld: Vec<Withheld>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -72,7 +74,7 @@ impl Backup {
     }
 }
 
-/// A backup whose manifest is damaged, from a newer release, or not served by the store.
+/// What the listing shows of a backup whose manifest cannot be read.
 #[derive(Clone, Debug)]
 pub(crate) struct Unreadable {
     pub name: String,
@@ -82,11 +84,42 @@ pub(crate) struct Unreadable {
     pub error: TransferError,
 }
 
+impl Unreadable {
+    pub(crate) fn is_encrypted(&self) -> bool {
+        self.snapshot.as_deref().is_some_and(layout::is_encrypted_file)
+    }
+
+    pub(crate) fn may_be_of(&self, schedule: &str) -> bool {
+        self.snapshot.as_ref().is_none_or(|file| layout::is_snapshot_of(file, schedule))
+    }
+
+    /// Returns whether its file name shows that it is from this cluster, perhaps from before an upgrade.
+    pub(crate) fn is_from(&self, timeline: &Timeline) -> bool {
+        let earlier = Timeline { incarnation: String::new(), ..timeline.clone() };
+        [timeline, &earlier].into_iter().any(|timeline| self.has_tag_of(timeline) == Some(true))
+    }
+
+    /// Returns false only if its file name shows another cluster. An upgrade can give Kvorum an incarnation.
+    pub(crate) fn may_be_from(&self, timeline: &Timeline) -> bool {
+        let may_be_upgraded = timeline.incarnation.is_empty() && !timeline.epoch.is_empty();
+        may_be_upgraded || self.has_tag_of(timeline).is_none() || self.is_from(timeline)
+    }
+
+    fn has_tag_of(&self, timeline: &Timeline) -> Option<bool> {
+        layout::is_snapshot_from(self.snapshot.as_ref()?, timeline)
+    }
+
+    /// Returns false only if it was stored before `time`. A bucket lists whole seconds.
+    pub(crate) fn may_follow(&self, time: Timestamp) -> bool {
+        self.time >= time || (self.time.subsec_nanosecond() == 0 && self.time.as_second() == time.as_second())
+    }
+}
+
 /// A chain whose history is unknown. Nothing can be restored from it, but it may show that newer data existed.
 #[derive(Clone, Debug)]
 pub(crate) struct Orphan {
     pub chain: Chain,
-    /// Why the header is unknown. Without an error, the chain is waiting for its first base backup.
+    /// How the header is damaged. Without an error, the chain is waiting for its first base backup.
     pub error: Option<TransferError>,
 }
 
@@ -102,6 +135,8 @@ pub(crate) struct Chain {
     pub auth: Vec<AuthVersion>,
     /// Those of its last segment, if that has any and [`Chain::read_leaderships`] has run.
     pub leaderships: Option<Leaderships>,
+    /// How one of the segments that this has read is damaged.
+    pub damage: Option<TransferError>,
     /// The path of the object that names its history in place of the stored header.
     pub history_marker: Option<String>,
 }
@@ -115,6 +150,7 @@ impl Chain {
             gaps: Vec::new(),
             auth: Vec::new(),
             leaderships: None,
+            damage: None,
             history_marker: None,
         }
     }
@@ -140,6 +176,11 @@ impl Chain {
     /// Returns 0 if the chain has no segment.
     pub(crate) fn last_revision(&self) -> i64 {
         self.segments.iter().map(|segment| segment.last).max().unwrap_or(0)
+    }
+
+    /// Returns whether a backup of this revision could be one of its bases.
+    pub(crate) fn covers(&self, revision: i64) -> bool {
+        self.segments.first().is_some_and(|first| (first.after..=self.last_revision()).contains(&revision))
     }
 
     /// Returns the runs of consecutive revisions. There are several only if segments were lost.
@@ -211,41 +252,41 @@ impl<'a> Span<'a> {
     }
 }
 
-/// Returns whether the store did not serve an object that may be intact.
-fn is_withheld(error: &TransferError) -> bool {
-    error.reason.is_transient() || matches!(error.reason, Reason::StoreAccessDenied | Reason::StoreRejected)
-}
-
 impl Catalog {
-    /// Returns what was read, and records if the store withheld it. A damaged object is no evidence.
-    pub(crate) fn accept_evidence<T>(&self, read: Result<T>) -> Option<T> {
-        if let Some(error) = read.as_ref().err().filter(|error| is_withheld(error)) {
-            self.missing_evidence.get_or_init(|| error.clone());
-        }
-        read.ok()
-    }
-
     pub(crate) fn chain(&self, id: &str) -> Option<&Chain> {
         self.chains.iter().find(|chain| chain.id == id)
     }
 
+    /// Also returns the chains whose history is unknown.
+    pub(crate) fn all_chains(&self) -> impl Iterator<Item = &Chain> {
+        self.chains
+            .iter()
+            .chain(self.orphans.iter().map(|orphan| &orphan.chain))
+            .chain(self.withheld_chains())
+    }
+
+    /// Returns the backups whose manifest is damaged or withheld.
+    pub(crate) fn unread_backups(&self) -> impl Iterator<Item = &Unreadable> {
+        self.unreadable.iter().chain(self.withheld_manifests())
+    }
+
     /// Returns the revision and time of every backup and segment, of any history or none.
     pub(crate) fn points(&self) -> impl Iterator<Item = (i64, Timestamp)> {
-        let chains = self.chains.iter().chain(self.orphans.iter().map(|orphan| &orphan.chain));
-        let archived = chains.flat_map(|chain| &chain.segments).map(|segment| (segment.last, segment.time));
+        let archived =
+            self.all_chains().flat_map(|chain| &chain.segments).map(|segment| (segment.last, segment.time));
         self.backups.iter().map(|backup| (backup.info().revision, backup.time())).chain(archived)
     }
 
     pub(crate) fn backup(&self, name: &str) -> Result<&Backup> {
         let found = self.backups.iter().find(|backup| backup.info().name == name);
-        found.ok_or_else(|| match self.unreadable.iter().find(|entry| entry.name == name) {
+        found.ok_or_else(|| match self.unread_backups().find(|entry| entry.name == name) {
             Some(entry) => entry.error.clone(),
             None => Reason::BackupNotFound
                 .error(format!("the store has no backup {name:?}; `kvorumctl backup list` shows the names")),
         })
     }
 
-    /// Returns the errors of the documents that cannot be read.
+    /// Returns the errors of the documents that are damaged or from a newer release.
     pub(crate) fn errors(&self) -> impl Iterator<Item = &TransferError> {
         let chains = self.orphans.iter().filter_map(|orphan| orphan.error.as_ref());
         self.unreadable.iter().map(|entry| &entry.error).chain(chains)

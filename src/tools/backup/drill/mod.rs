@@ -122,7 +122,7 @@ impl Drill<'_> {
                 Err(error) if started.elapsed() < wait && point::may_appear(&catalog, error.reason) => {
                     sleep((wait / POLLS_MAX).max(listing_time).max(POLL_INTERVAL_MIN)).await;
                 }
-                Err(error) => return Err(error),
+                Err(error) => return Err(catalog.explain(error)),
             }
         }
     }

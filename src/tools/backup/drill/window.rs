@@ -6,6 +6,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use kvorum_core::transfer::FailureReason;
 
 use super::point::Point;
+use crate::catalog::withheld::Subject;
 use crate::catalog::{Catalog, Chain};
 use crate::error::Result;
 use crate::format::layout::SegmentName;
@@ -25,7 +26,7 @@ pub(super) async fn check(
     progress: &Progress,
 ) -> Result<usize> {
     let history = select::history(catalog, &point.selection)?;
-    check_complete(catalog, &history)?;
+    check_complete(catalog, &history, point.selection.schedule.as_deref())?;
     let replayed: BTreeSet<_> = point.plan.segments.iter().map(|name| (&point.plan.chain, name)).collect();
     let mut unread: Vec<(&String, &SegmentName)> = Vec::new();
     for span in history.spans() {
@@ -45,7 +46,14 @@ pub(super) async fn check(
 }
 
 /// The windows consist of what is left in the store, so they do not show what has been lost.
-fn check_complete(catalog: &Catalog, history: &History<'_>) -> Result<()> {
+fn check_complete(catalog: &Catalog, history: &History<'_>, schedule: Option<&str>) -> Result<()> {
+    catalog.require_served("the recoverable windows are unknown", |object| match &object.subject {
+        Subject::Manifest(entry) => {
+            entry.may_be_from(&history.timeline()) && schedule.is_none_or(|own| entry.may_be_of(own))
+        }
+        Subject::Header(chain) => history.backups.iter().any(|base| chain.covers(base.info().revision)),
+        _ => false,
+    })?;
     if let Some(error) = catalog.errors().find(|error| error.reason == FailureReason::BackupCorrupt) {
         return Err(error.clone());
     }

@@ -35,6 +35,7 @@ pub(crate) const BACKUPS: &str = "backups";
 pub(crate) const ARCHIVE: &str = "archive";
 pub(crate) const HISTORIES: &str = "histories";
 pub(crate) const DRILLS: &str = "drills";
+pub(crate) const POLICY: &str = "policy";
 pub(crate) const REQUIRE_ENCRYPTION: &str = "policy/require-encryption";
 pub(crate) const MANIFEST_FILE: &str = "manifest.json";
 pub(crate) const CHAIN_FILE: &str = "chain.json";
@@ -404,6 +405,10 @@ pub(crate) fn generate_snapshot_file(schedule: Option<&str>, timeline: &Timeline
 /// Returns the file name of the encrypted form. Kvorum 0.2 and 0.3 do not take it for an abandoned snapshot.
 pub(crate) fn encrypted_file(file: &str) -> String {
     format!("{file}{AGE_SUFFIX}")
+}
+
+pub(crate) fn is_encrypted_file(file: &str) -> bool {
+    file.ends_with(AGE_SUFFIX)
 }
 
 fn snapshot_stem(file: &str) -> Option<&str> {

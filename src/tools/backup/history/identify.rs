@@ -221,7 +221,8 @@ impl Source<'_> {
             direct.insert(0, ancestor.clone());
         }
         let replaced = self.replaced(histories, own, &direct, now);
-        direct.extend(replaced);
+        // A history whose role is withheld may be a copy, which nothing replaces.
+        direct.extend(replaced.into_iter().filter(|other| !catalog.is_role_withheld(&other.history)));
         if own.is_none() && self.away_at.is_some() {
             let cloned = histories
                 .iter()
@@ -351,7 +352,7 @@ impl Source<'_> {
             histories.iter().flat_map(History::ancestors).map(|ancestor| ancestor.history.as_str());
         let used: BTreeSet<&str> = histories.iter().map(|history| history.id).chain(ancestors).collect();
         // An unreadable backup may be from an earlier cluster with the same identity.
-        let unreadable = catalog.unreadable.first().filter(|_| incarnation.is_empty());
+        let unreadable = catalog.unread_backups().next().filter(|_| incarnation.is_empty());
         let salt = unreadable.map_or("", |entry| &entry.name);
         let mut id = derive_id(&[cluster_id, epoch, incarnation, salt]);
         while used.contains(id.as_str()) {

@@ -21,9 +21,13 @@ pub async fn declare(store: &Store, id: &str, role: Role, scratch: &Path) -> Res
     let catalog = audit::load_catalog(store, scratch).await?;
     let histories = Histories::of(&catalog);
     let history = histories.get(id).ok_or_else(|| {
-        Reason::BackupNotFound.error(format!(
+        catalog.explain(Reason::BackupNotFound.error(format!(
             "the store has no history {id:?}; take a backup of the cluster, and find its ID with `kvorumctl backup list`"
-        ))
+        )))
+    })?;
+    let is_inferred = catalog.inferred.values().any(|inferred| inferred == id);
+    catalog.require_served("nothing was declared", |object| {
+        is_inferred && catalog.may_change_inference(object)
     })?;
     let of: Vec<_> = history.predecessors().into_iter().map(str::to_owned).collect();
     if of.is_empty() {
@@ -40,7 +44,7 @@ pub async fn declare(store: &Store, id: &str, role: Role, scratch: &Path) -> Res
 
 impl<'a> History<'a> {
     /// Returns its ancestors, and the histories that it left by a rollback.
-    fn predecessors(&self) -> BTreeSet<&'a str> {
+    pub(crate) fn predecessors(&self) -> BTreeSet<&'a str> {
         self.ancestors()
             .iter()
             .map(|ancestor| ancestor.history.as_str())

@@ -10,6 +10,7 @@ use std::path::Path;
 use jiff::Timestamp;
 use kvorum_core::transfer::FailureReason as Reason;
 
+use crate::catalog::withheld::Subject;
 use crate::catalog::{Backup, Catalog};
 use crate::error::Result;
 use crate::format::layout::{ChainHeader, Manifest, Samples, derive_id};
@@ -24,9 +25,6 @@ const BUDGET_BACKUPS: usize = 16;
 /// Loads the catalog for a command that reads.
 pub(crate) async fn load_catalog(store: &Store, scratch: &Path) -> Result<Catalog> {
     let mut catalog = Catalog::load_with_leaderships(store).await?;
-    if let Some(error) = catalog.missing_evidence.get().filter(|error| error.reason.is_transient()) {
-        return Err(error.clone());
-    }
     for history in histories(&catalog) {
         let mut bytes = 0;
         let newest = unsampled(&catalog, &history).rev().take(BUDGET_BACKUPS).take_while(|backup| {
@@ -86,13 +84,13 @@ async fn split_where_different(
     let (mut previous, mut samples, mut is_split) = (None::<&Manifest>, Samples::default(), false);
     for manifest in manifests {
         let scan = match scan_backup(store, manifest, Some(&samples), scratch, &silent()).await {
-            Ok(scan) => scan,
             Err(error) if error.reason.is_transient() || error.reason == Reason::LocalIoError => {
                 return Err(error);
             }
-            // A damaged backup shows nothing about the others.
-            Err(_) => continue,
+            scan => catalog.classify(Subject::Snapshot { backup: manifest.info.name.clone() }, scan),
         };
+        // A damaged backup shows nothing about the others.
+        let Some(scan) = scan else { continue };
         if let Some(last) = previous.filter(|_| scan.compare(&samples) == Match::Differs) {
             split_after(catalog, last);
             is_split = true;

@@ -28,6 +28,7 @@ pub use crate::format::jumps::{Jump, find_jumps};
 pub use outline::{ClusterIdentity, Inventory, Outline};
 
 use crate::catalog::Catalog;
+use crate::catalog::withheld::Subject;
 use crate::error::Result;
 use crate::format::layout::{Manifest, SegmentName};
 use crate::format::segment::{TIME_RESOLUTION, from_micros};
@@ -35,7 +36,7 @@ use crate::history::History;
 use crate::legacy::audit;
 use crate::progress::{Progress, silent};
 use crate::restore::input::Input;
-use crate::restore::plan::{self, Target};
+use crate::restore::plan::{self, Plan, Target};
 use crate::restore::{Selection, select};
 use crate::segments;
 use crate::snapshot_file::SnapshotFile;
@@ -98,15 +99,24 @@ pub struct Reader {
 
 impl Reader {
     /// The schedule and the history of `scope` limit what is read.
+    ///
+    /// A denied or cold object only leaves points out of reach, and the error for such a point names it.
     pub async fn open(store: Store, scope: Selection, scratch: PathBuf, progress: Progress) -> Result<Self> {
         let catalog = audit::load_catalog(&store, &scratch).await?;
+        catalog.require_served("the store's past is unknown", |object| {
+            let is_in_scope = match (&object.subject, &scope.schedule) {
+                (Subject::Manifest(entry), Some(schedule)) => entry.may_be_of(schedule),
+                _ => true,
+            };
+            is_in_scope && object.is_transient()
+        })?;
         Ok(Self { store, catalog, scope, scratch, progress, downloaded: Cell::default() })
     }
 
     /// Maps a time to a revision as a restore does.
     pub async fn revision_at(&self, history: &str, time: Timestamp) -> Result<i64> {
         let selection = self.select(history, Target::Time(time))?;
-        Ok(plan::prepare(&self.store, &self.catalog, &selection).await?.revision)
+        Ok(self.plan(&selection).await?.revision)
     }
 
     /// Returns the history and the revision of a backup.
@@ -126,7 +136,7 @@ impl Reader {
         records: Sender<KeyValue>,
     ) -> Result<()> {
         let selection = self.select(history, Target::Revision(revision))?;
-        let plan = match plan::prepare(&self.store, &self.catalog, &selection).await {
+        let plan = match self.plan(&selection).await {
             Err(error) if error.reason == Reason::TargetOutsideWindow => {
                 let Some(later) = first_backup_from(&self.history(history)?, revision) else {
                     return Err(error);
@@ -214,6 +224,13 @@ impl Reader {
             }
         }
         Ok(times)
+    }
+
+    async fn plan(&self, selection: &Selection) -> Result<Plan> {
+        plan::prepare(&self.store, &self.catalog, selection).await.map_err(|error| match error.reason {
+            Reason::TargetOutsideWindow => self.catalog.mention_withheld(error),
+            _ => error,
+        })
     }
 
     fn select(&self, history: &str, target: Target) -> Result<Selection> {

@@ -40,15 +40,10 @@ pub struct Outline {
     /// The revision and time of each usable backup, oldest first.
     pub backups: Vec<(i64, Timestamp)>,
     pub windows: Vec<Window>,
-    /// What its backups have recorded. A reader of Kvorum 0.6 sends none.
-    #[serde(default)]
+    /// What its backups have recorded.
     pub jumps: BTreeSet<Jump>,
-    /// A reader of Kvorum 0.4 sends none of these three.
-    #[serde(default)]
     ends: Vec<End>,
-    #[serde(default)]
     forks: Vec<Ancestor>,
-    #[serde(default)]
     away_at: Option<String>,
 }
 
@@ -173,11 +168,13 @@ impl ClusterIdentity {
             Origin::Restored(ancestor) => vec![ancestor.clone()],
             _ => Vec::new(),
         };
-        forks.extend(all.iter().filter(|own| self.may_own(own)).flat_map(Outline::forks));
+        forks.extend(all.iter().filter(|own| self.may_own(own)).flat_map(|own| own.forks.clone()));
         let mut next = 0;
         while let Some(fork) = forks.get(next).cloned() {
             next += 1;
-            for older in all.iter().filter(|parent| parent.id == fork.history).flat_map(Outline::forks) {
+            for older in
+                all.iter().filter(|parent| parent.id == fork.history).flat_map(|parent| parent.forks.clone())
+            {
                 if forks.iter().all(|known| known.history != older.history) {
                     forks.push(Ancestor { revision: older.revision.min(fork.revision), ..older });
                 }
@@ -192,15 +189,6 @@ impl Outline {
     fn shared_revision(&self, table: &Leaderships) -> Option<i64> {
         let stored = self.ends.iter().flat_map(|end| &end.leaderships);
         stored.filter_map(|stored| table.shared_revision(stored)).max()
-    }
-
-    fn forks(&self) -> Vec<Ancestor> {
-        let untimed = |(history, revision)| Ancestor { history, revision, ..Default::default() };
-        if self.forks.is_empty() {
-            self.ancestors.iter().cloned().map(untimed).collect()
-        } else {
-            self.forks.clone()
-        }
     }
 }
 
@@ -226,9 +214,10 @@ impl Reader {
                 windows: windows.map(|(window, _)| window).collect(),
             })
         };
+        let withheld = self.catalog.withheld.iter().map(|object| &object.error);
         Inventory {
             histories: Histories::of(&self.catalog).iter().filter_map(outline).collect(),
-            problem: self.catalog.errors().next().map(ToString::to_string),
+            problem: withheld.chain(self.catalog.errors()).next().map(ToString::to_string),
         }
     }
 }

@@ -21,6 +21,7 @@ use kvorum_core::transfer::{Accepted, AccessNote, FailureReason as Reason, Risk}
 use kvorum_proto::authpb::{Role, User};
 use kvorum_snapshot::AuthImage;
 
+use crate::catalog::withheld::is_withheld;
 use crate::catalog::{Backup, Catalog};
 use crate::error::Result;
 use crate::format::layout::{AuthVersion, Manifest};
@@ -43,6 +44,8 @@ pub(super) struct Access {
     newer: Option<(String, AuthImage)>,
     /// Why a still newer backup cannot be read.
     unreadable: Option<String>,
+    /// Names a newer backup that the store withholds, if its rules are unknown.
+    withheld: Option<String>,
     known: Known,
     pub is_target_closed: bool,
 }
@@ -116,7 +119,17 @@ impl Access {
                     Err(error) if error.reason.is_transient() || error.reason == Reason::LocalIoError => {
                         return Err(error);
                     }
-                    Err(error) => error.message,
+                    Err(error) => {
+                        // Without a recorded version, nothing else shows that the rules have changed.
+                        if is_withheld(&error) && manifest.auth.is_none() {
+                            access.withheld = Some(format!(
+                                "the store withholds the snapshot of backup {name}, which may have other users or \
+                                 roles ({:.350}). Make it readable",
+                                error.message
+                            ));
+                        }
+                        error.message
+                    }
                 },
             };
             access.unreadable.get_or_insert(format!("backup {name} cannot be used: {cause:.200}"));
@@ -170,6 +183,7 @@ impl Access {
     pub(super) fn risks(&self, point: &AuthImage, accepted: &Accepted) -> Vec<(Risk, String)> {
         let mut risks =
             Vec::from_iter(self.describe_loss(point, accepted).map(|loss| (Risk::LostAccessChanges, loss)));
+        risks.extend(self.withheld.clone().map(|cause| (Risk::WithheldObjects, cause)));
         if self.needs_closing(point, accepted) && !self.can_close(point) && !self.is_target_closed {
             let cause = format!(
                 "the source has had authentication enabled, but backup {} has no root user, so every client could read \
@@ -212,21 +226,21 @@ impl Access {
     }
 }
 
-/// Refuses to write a snapshot file that would let in more clients than its cluster last did.
-pub(crate) fn check_file(catalog: &Catalog, backup: &Manifest, accepted: &Accepted) -> Result<()> {
+/// Returns a risk if a snapshot file would let in more clients than its cluster last did.
+pub(crate) fn assess_file(catalog: &Catalog, backup: &Manifest) -> Option<(Risk, String)> {
     let known = Known::of(catalog, &backup.info.history);
     let is_outdated = |version: AuthVersion| {
         !version.enabled || known.has_changed_after(version) || known.find_other_successor(version).is_some()
     };
     if !known.is_closed() || !backup.auth.is_some_and(is_outdated) {
-        return Ok(());
+        return None;
     }
     let cause = format!(
         "authentication, users or roles changed after backup {}, so a cluster that is restored from its snapshot would \
          have the old ones; `kvorumctl backup restore` takes the newest. Use that command",
         backup.info.name
     );
-    accepted.require(Risk::OldAccess, cause)
+    Some((Risk::OldAccess, cause))
 }
 
 /// Returns the backups of the history that may have later rules than `base`, newest first.

@@ -9,6 +9,7 @@ use crate::history::Histories;
 pub(crate) enum Caveat {
     Lowered,
     High,
+    Withheld,
     UnknownRules,
     Newer,
     /// Only Kvorum 0.4 records it.
@@ -19,6 +20,9 @@ pub(crate) enum Caveat {
     OldStore,
     UnknownLimits,
 }
+
+pub(crate) const SKIPPED_WITHHELD: &str = "objects that the store withholds were skipped, so it may have newer data, \
+    or newer authentication, users or roles; check them before clients can connect. `kvorumctl backup list` names the objects";
 
 /// Each with its code, which restored clusters store, and its text.
 const ALL: &[(Caveat, &str, &str)] = &[
@@ -34,6 +38,7 @@ const ALL: &[(Caveat, &str, &str)] = &[
         "revisions of more than 14 digits were lowered, so fencing tokens have fallen; restart every client, and reset \
          the revisions that other systems have stored. Then save a backup, so that later restores stay low",
     ),
+    (Caveat::Withheld, "withheld", SKIPPED_WITHHELD),
     (
         Caveat::UnknownRules,
         "unknown-rules",

@@ -16,6 +16,7 @@ mod settings;
 mod stream;
 mod tenants;
 pub(crate) mod time;
+pub(crate) mod withheld;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -35,8 +36,10 @@ use plan::{Plan, Target};
 use settings::Settings;
 use stream::Streamed;
 pub(crate) use tenants::is_tenant_warning;
+use withheld::Purpose;
 
 use crate::catalog::Catalog;
+use crate::catalog::withheld::Withheld;
 use crate::encryption::Identities;
 use crate::error::Result;
 use crate::format::label::Label;
@@ -140,8 +143,18 @@ pub(crate) struct Planned<'a> {
 }
 
 impl Planned<'_> {
+    fn withheld(&self) -> Vec<&Withheld> {
+        withheld::find(self.catalog, self.selection, self.plan, Purpose::Restore)
+    }
+
+    /// Returns the risk of going on without the withheld objects that could change the restore.
+    pub(crate) fn assess_withheld(&self) -> Result<Option<(Risk, String)>> {
+        withheld::assess(&self.withheld(), self.plan)
+    }
+
     fn caveats(&self) -> Vec<String> {
         let mut found = caveat::find(self.catalog, self.selection, self.plan);
+        found.extend((!self.withheld().is_empty()).then_some(Caveat::Withheld));
         found.extend(are_unknown(&self.plan.base).then_some(Caveat::UnknownLimits));
         let relatives = relatives::find(self.catalog, self.selection, &self.plan.base.info.history);
         found.into_iter().map(Caveat::code).chain(relatives).collect()
@@ -238,7 +251,8 @@ impl Restore<'_> {
 
     async fn import_backup(&self, store: &Store, selection: &Selection) -> Result<RestoreResult> {
         let catalog = &audit::load_catalog(store, &self.options.scratch_dir).await?;
-        let plan = &plan::prepare(store, catalog, selection).await?;
+        let plan = plan::prepare(store, catalog, selection).await;
+        let plan = &plan.map_err(|error| withheld::explain(catalog, selection, error))?;
         let stays_low =
             self.options.above_revision < SAFE_LIMIT && lower::is_recorded(catalog, &plan.base.info.history);
         self.import_plan(

@@ -57,7 +57,7 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    fn backup_only(backup: &Backup) -> Plan {
+    pub(crate) fn backup_only(backup: &Backup) -> Plan {
         let (base, revision) = (backup.manifest.clone(), backup.info().revision);
         Plan { base, chain: String::new(), segments: Vec::new(), revision, seen_revision: 0 }
     }

@@ -19,6 +19,8 @@ pub(super) struct Settings {
     pub tenants: Vec<Tenant>,
     /// Why the backup's tenant limits cannot be set.
     pub lost_limits: Option<&'static str>,
+    /// Set if a denied or cold object could change the restore.
+    withheld: Option<(Risk, String)>,
 }
 
 impl Settings {
@@ -33,6 +35,7 @@ impl Settings {
         let Planned { store, catalog, plan, .. } = planned;
         let table = Table::unpack(&plan.base, &store.keys.identities);
         Ok(Self {
+            withheld: planned.assess_withheld()?,
             access: Access::read(store, catalog, &plan.base, accepted, scratch, progress).await?,
             lost_limits: table.is_none().then_some(DAMAGED),
             tenants: table.unwrap_or_default().tenants,
@@ -42,6 +45,7 @@ impl Settings {
     fn risks(&self, point: &AuthImage, accepted: &Accepted) -> Vec<(Risk, String)> {
         let mut risks = self.access.risks(point, accepted);
         risks.extend(self.lost_limits.map(|cause| (Risk::LostLimits, cause.to_owned())));
+        risks.extend(self.withheld.clone());
         risks
     }
 

@@ -1,12 +1,14 @@
 //! Deletes a schedule's old backups, and the archive segments that only they need.
 //!
 //! `plan` decides for one history and those that it continues. Before anything is deleted, the backup that remains
-//! must have been verified, and backups of Kvorum 0.2 must be shown to belong to the history.
+//! must have been verified, and backups of Kvorum 0.2 must be shown to belong to the history. No object that
+//! could change the plan may be `withheld`.
 
 mod age;
 pub(crate) mod plan;
 pub(crate) mod single;
 mod whole;
+mod withheld;
 
 use std::collections::BTreeSet;
 use std::num::NonZeroUsize;
@@ -16,6 +18,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use kvorum_core::transfer::{Accepted, FailureReason as Reason, PruneResult, UnrelatedHistories};
 
+use crate::catalog::withheld::Subject;
 use crate::catalog::{Catalog, infer};
 use crate::error::Result;
 use crate::format::layout::{self, ChainHeader, Manifest};
@@ -59,7 +62,12 @@ pub struct Pruned {
 pub async fn prune(store: &Store, options: &PruneOptions) -> Result<Pruned> {
     let PruneOptions { retention, history, dry_run, scratch_dir } = options;
     let catalog = audit::load_catalog(store, scratch_dir).await?;
-    let history = plan::current_history(&catalog, &retention.schedule, history.as_deref())?;
+    let selected = history.as_deref();
+    let history = plan::current_history(&catalog, &retention.schedule, selected)
+        .map_err(|error| catalog.explain(error))?;
+    if selected.is_none() {
+        withheld::check_choice(&catalog, &retention.schedule, &history)?;
+    }
     let pruning = Pruning { store, retention, scratch: scratch_dir, dry_run: *dry_run };
     // This also removes the leftovers of failed uploads, so it runs even if the schedule has nothing.
     let pruned = pruning.run(catalog, Scope { history: &history, saved: None }).await?;
@@ -81,14 +89,16 @@ pub async fn delete_history(
     scratch: &Path,
 ) -> Result<Pruned> {
     let catalog = audit::load_catalog(store, scratch).await?;
+    withheld::check_history(&catalog, id, accepted)?;
     let deletions = plan::whole_history(&catalog, id).ok_or_else(|| {
-        Reason::BackupNotFound
-            .error(format!("the store has no history {id:?}; `kvorumctl backup list` shows the IDs"))
+        let message = format!("the store has no history {id:?}; `kvorumctl backup list` shows the IDs");
+        catalog.explain(Reason::BackupNotFound.error(message))
     })?;
     accepted.require_all(whole::find_risks(&Histories::of(&catalog), id, Timestamp::now()))?;
     if !dry_run {
         delete(store, &catalog, &deletions).await?;
-        store.delete(catalog.roles.contains_key(id).then(|| Declaration::path(id))).await?;
+        let is_declared = catalog.roles.contains_key(id) || catalog.is_role_withheld(id);
+        store.delete(is_declared.then(|| Declaration::path(id))).await?;
     }
     Ok(Pruned { names: Vec::from_iter(deletions.names()), result: deletions.result, ..Default::default() })
 }
@@ -102,15 +112,11 @@ pub(crate) struct Pruning<'a> {
 
 impl Pruning<'_> {
     pub(crate) async fn run(&self, mut catalog: Catalog, scope: Scope<'_>) -> Result<Pruned> {
-        if let Some(error) = catalog.missing_evidence.get() {
-            return Err(error.reason.error(format!(
-                "nothing was pruned, because an unreadable object may hold writes that no backup has: {error}"
-            )));
-        }
         let (now, mut verified) = (Timestamp::now(), BTreeSet::from_iter(scope.saved.map(str::to_owned)));
         // Each round verifies a backup or splits a history, so the plan settles.
         loop {
             let deletions = plan::plan(&catalog, self.retention, scope, now);
+            withheld::check_plan(&catalog, &self.retention.schedule, scope, &deletions)?;
             let unverified = deletions.survivors.iter().find(|backup| !verified.contains(&backup.info.name));
             if let Some(manifest) = unverified.copied().cloned() {
                 mark_if_damaged(self.store, &mut catalog, &manifest, self.scratch).await?;
@@ -123,6 +129,7 @@ impl Pruning<'_> {
             }
         }
         let deletions = plan::plan(&catalog, self.retention, scope, now);
+        withheld::check_plan(&catalog, &self.retention.schedule, scope, &deletions)?;
         if !self.dry_run {
             self.store.remove_stale_uploads(STALE_UPLOAD_AGE).await?;
             delete(self.store, &catalog, &deletions).await?;
@@ -132,22 +139,20 @@ impl Pruning<'_> {
     }
 }
 
-/// Marks the backup as damaged if it cannot be restored.
+/// Marks the backup as not intact if it cannot be restored, and records if the store withholds its snapshot.
 async fn mark_if_damaged(
     store: &Store,
     catalog: &mut Catalog,
     manifest: &Manifest,
     scratch: &Path,
 ) -> Result<()> {
-    match check_backup(store, manifest, scratch, &silent()).await {
-        Err(error) if error.reason.is_transient() || error.reason == Reason::LocalIoError => {
-            return Err(error);
-        }
-        Err(_) => {
-            let damaged = catalog.backups.iter_mut().filter(|backup| backup.manifest == *manifest);
-            damaged.for_each(|backup| backup.intact = false);
-        }
-        Ok(()) => {}
+    let checked = match check_backup(store, manifest, scratch, &silent()).await {
+        Err(error) if error.reason == Reason::LocalIoError => return Err(error),
+        checked => checked,
+    };
+    if catalog.classify(Subject::Snapshot { backup: manifest.info.name.clone() }, checked).is_none() {
+        let unusable = catalog.backups.iter_mut().filter(|backup| backup.manifest == *manifest);
+        unusable.for_each(|backup| backup.intact = false);
     }
     Ok(())
 }

@@ -255,7 +255,7 @@ impl<'a> Deletions<'a> {
         self.auth.extend(versions.map(|version| (chain.id.as_str(), *version)));
     }
 
-    fn delete_chain(&mut self, chain: &'a Chain) {
+    pub(super) fn delete_chain(&mut self, chain: &'a Chain) {
         self.segments.extend(chain.segments.iter().map(|segment| (chain.id.as_str(), *segment)));
         self.gaps.extend(chain.gaps.iter().map(|gap| (chain.id.as_str(), *gap)));
         self.auth.extend(chain.auth.iter().map(|version| (chain.id.as_str(), *version)));
@@ -273,7 +273,7 @@ impl<'a> Deletions<'a> {
                 self.abandoned.push(path);
             }
         }
-        if catalog.errors().next().is_none() {
+        if catalog.errors().next().is_none() && catalog.withheld_documents().is_none() {
             let snapshots = catalog.backups.iter().map(|backup| backup.manifest.snapshot_path());
             let paths: BTreeSet<_> =
                 snapshots.chain(catalog.chains.iter().map(|chain| ChainHeader::path(&chain.id))).collect();
@@ -285,7 +285,7 @@ impl<'a> Deletions<'a> {
         }
     }
 
-    fn count(mut self, backups_before: usize) -> Self {
+    pub(super) fn count(mut self, backups_before: usize) -> Self {
         self.result.kept_backups = (backups_before - self.backups.len()) as u64;
         self.result.deleted_backups = self.backups.len() as u64;
         self.result.deleted_segments = self.segments.len() as u64;

@@ -1,4 +1,4 @@
-//! Deletes one backup by name.
+//! Deletes one backup by name. With `force`, the name can also be a chain's ID or the path of a withheld object.
 //!
 //! An archive restores only on top of a base backup, so deleting a backup can cost more than its own revision.
 //! [`assess`] compares the history with and without it. The backups that take over are downloaded and checked first.
@@ -6,13 +6,14 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use kvorum_core::transfer::{FailureReason as Reason, PruneResult, Window};
+use kvorum_core::transfer::{FailureReason as Reason, PruneResult, TransferError, Window};
 
 use super::plan::Deletions;
-use super::{Pruned, delete, mark_if_damaged};
-use crate::catalog::{Backup, Catalog, Unreadable};
+use super::{Pruned, delete, mark_if_damaged, withheld};
+use crate::catalog::withheld::{Summary, is_withheld};
+use crate::catalog::{Backup, Catalog, Chain, Unreadable};
 use crate::error::Result;
-use crate::format::layout::{BACKUPS, Manifest};
+use crate::format::layout::{BACKUPS, HISTORIES, Manifest};
 use crate::history::{Histories, History};
 use crate::legacy::audit;
 use crate::store::Store;
@@ -38,15 +39,22 @@ pub(crate) struct Assessment<'a> {
 pub async fn delete_backup(store: &Store, options: &DeleteOptions<'_>) -> Result<(Pruned, Vec<String>)> {
     let &DeleteOptions { name, force, dry_run, scratch_dir } = options;
     let mut catalog = audit::load_catalog(store, scratch_dir).await?;
-    let damaged = catalog.unreadable.iter().find(|entry| entry.name == name);
-    if let Some(entry) = damaged.filter(|entry| entry.error.reason == Reason::BackupCorrupt) {
-        return delete_unreadable(store, &catalog, entry, options).await;
+    if let Err(error) = catalog.backup(name) {
+        return delete_other(store, &catalog, error, options).await;
     }
     audit::check_before_deleting(store, &mut catalog, &BTreeSet::from([name.to_owned()]), scratch_dir)
         .await?;
     let mut verified = BTreeSet::new();
     let (losses, needed) = loop {
-        let Assessment { losses, survivors } = assess(&catalog, catalog.backup(name)?);
+        let backup = catalog.backup(name)?;
+        let Assessment { mut losses, survivors } = assess(&catalog, backup);
+        if let Some(found) = Summary::of(withheld::find_for_backup(&catalog, backup, !losses.is_empty())) {
+            let loss = format!("{}, so it is unknown what needs the backup", found.describe());
+            if !force {
+                return Err(refuse_withheld(name, &loss, &found.first.error));
+            }
+            losses.push(loss);
+        }
         if !losses.is_empty() && !force {
             return Err(refusal(name, &losses));
         }
@@ -88,6 +96,65 @@ async fn delete_manifest(store: &Store, name: &str, needed: &[String]) -> Result
     Ok(())
 }
 
+/// Deletes what the name means if it is no readable backup's. `error` says why it is not.
+async fn delete_other(
+    store: &Store,
+    catalog: &Catalog,
+    error: TransferError,
+    options: &DeleteOptions<'_>,
+) -> Result<(Pruned, Vec<String>)> {
+    let name = options.name;
+    match catalog.unread_backups().find(|entry| entry.name == name) {
+        Some(_) if error.reason == Reason::UnsupportedVersion => return Err(error),
+        Some(entry) => return delete_unreadable(store, catalog, entry, options).await,
+        None => {}
+    }
+    if let Some(chain) = catalog.all_chains().find(|chain| chain.id == name) {
+        return delete_chain(store, catalog, chain, options).await;
+    }
+    let is_segment = |chain: &Chain| chain.segments.iter().any(|segment| segment.path(&chain.id) == name);
+    let is_listed = (name.starts_with(HISTORIES)
+        && catalog.withheld.iter().any(|object| object.name() == name))
+        || (name.contains('/') && catalog.all_chains().any(is_segment));
+    if !is_listed {
+        return Err(error);
+    }
+    let Some(cause) = store.get(name).await.err().filter(is_withheld) else {
+        return Err(
+            Reason::InvalidArgument.error(format!("{name} was not deleted, because the store serves it"))
+        );
+    };
+    let loss = format!("{name} may be intact, and a restore may need it");
+    if !options.force {
+        return Err(refuse_withheld(name, &loss, &cause));
+    }
+    if !options.dry_run {
+        store.delete([name.to_owned()]).await?;
+    }
+    let mut result = Deletions::default().count(catalog.backups.len()).result;
+    result.deleted_segments = u64::from(!name.starts_with(HISTORIES));
+    Ok((Pruned { result, ..Pruned::default() }, vec![loss]))
+}
+
+async fn delete_chain(
+    store: &Store,
+    catalog: &Catalog,
+    chain: &Chain,
+    options: &DeleteOptions<'_>,
+) -> Result<(Pruned, Vec<String>)> {
+    let loss = format!("chain {} is an archive up to revision {}", chain.id, chain.last_revision());
+    if !options.force {
+        let message = format!("nothing was deleted, because {loss}; add --force to delete it anyway");
+        return Err(Reason::InvalidArgument.error(message).answered_by("--force"));
+    }
+    let mut deletions = Deletions::default();
+    deletions.delete_chain(chain);
+    if !options.dry_run {
+        delete(store, catalog, &deletions).await?;
+    }
+    Ok((Pruned { result: deletions.count(catalog.backups.len()).result, ..Pruned::default() }, vec![loss]))
+}
+
 /// Without its manifest, nothing shows what depends on a backup.
 async fn delete_unreadable(
     store: &Store,
@@ -96,6 +163,9 @@ async fn delete_unreadable(
     options: &DeleteOptions<'_>,
 ) -> Result<(Pruned, Vec<String>)> {
     let losses = vec![format!("its manifest is unreadable ({error}) and its snapshot may be intact")];
+    if !options.force && is_withheld(error) {
+        return Err(refuse_withheld(name, "the store withholds its manifest", error));
+    }
     if !options.force {
         return Err(refusal(name, &losses));
     }
@@ -112,7 +182,18 @@ fn deleted(name: &str, kept: usize) -> Pruned {
     Pruned { result, names: vec![name.to_owned()], ..Pruned::default() }
 }
 
-fn refusal(name: &str, losses: &[String]) -> kvorum_core::transfer::TransferError {
+/// Keeps the store's reason. It offers no override after a transient error, because the next attempt may need none.
+fn refuse_withheld(name: &str, problem: &str, cause: &TransferError) -> TransferError {
+    let refuse = |advice: &str| {
+        cause.reason.error(format!("{name} was not deleted, because {problem}. {advice}. The cause: {cause}"))
+    };
+    if cause.reason.is_transient() {
+        return refuse("Try again");
+    }
+    refuse("Make it readable, or add --force to delete anyway").answered_by("--force")
+}
+
+fn refusal(name: &str, losses: &[String]) -> TransferError {
     Reason::InvalidArgument
         .error(format!(
             "backup {name} was not deleted, because {}; add --force to delete it anyway",

@@ -11,12 +11,14 @@ use crate::condition::bounded;
 
 const HISTORIES: &str = r#""histories":["#;
 const WARNINGS: &str = r#""warnings":"#;
+const TRANSIENT_FAILURE: &str = r#""transientFailure":true"#;
 
 /// Only a history begins like this. A quote inside a string is escaped.
 const HISTORY_START: &str = r#"{"id":""#;
 
-/// Parts of the warnings that do not mean that an object is unreadable.
-const HARMLESS: [&str; 3] = ["no drill has decrypted", "is not encrypted", "has a later time than the store"];
+/// Parts of the warnings that do not mean that a history may be missing.
+const HARMLESS: [&str; 4] =
+    [".zst is damaged", "no drill has decrypted", "is not encrypted", "has a later time than the store"];
 
 /// Limits the size of the status.
 const HISTORIES_MAX: usize = 256;
@@ -49,6 +51,10 @@ pub(super) fn parse(result: &str, job: &str) -> StoreListing {
         }
         Some(warnings) => warnings.into_iter().find(|text| !HARMLESS.iter().any(|part| text.contains(part))),
     };
+    // A restore would be selected by what this listing happens to show, so it counts as a failed read.
+    if result.contains(TRANSIENT_FAILURE) {
+        histories.clear();
+    }
     let is_continued = |id: &String| histories.iter().any(|other| other.continues.contains(id));
     let ids: Vec<_> = histories.iter().map(|history| history.id.clone()).collect();
     let newest = histories.iter().filter(|history| !is_continued(&history.id));
@@ -103,6 +109,18 @@ mod tests {
         let listing = parse(&text, "db-survey");
         assert_eq!(listing.latest, [NEW, OLD]);
         assert!(listing.has_open_role && !parse(&result(""), "db-survey").has_open_role);
+    }
+
+    #[test]
+    fn only_a_transient_failure_voids_the_histories() {
+        let denied = result(r#""the store withholds the manifest of backup a""#);
+        let unavailable =
+            denied.replace(r#""requiresEncryption""#, r#""transientFailure":true,"requiresEncryption""#);
+        for (text, histories) in [(denied, 2), (unavailable, 0)] {
+            let listing = parse(&text, "db-survey");
+            assert_eq!(listing.histories.len(), histories);
+            assert!(listing.problem.unwrap().contains("withholds"));
+        }
     }
 
     #[test]
