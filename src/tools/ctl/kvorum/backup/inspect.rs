@@ -71,7 +71,8 @@ struct FetchOptions {
     backup: Option<String>,
     #[command(flatten)]
     scope: Scope,
-    /// OldAccess: write a snapshot whose users and roles have changed since
+    /// OldAccess: write a snapshot whose users and roles have changed since. WithheldObjects: skip denied or cold
+    /// objects
     #[arg(long, value_name = "NAMES", value_delimiter = ',', help_heading = RISKS)]
     accept: Vec<String>,
 }
@@ -82,7 +83,7 @@ async fn fetch(session: Session, options: FetchOptions) -> Result<(), Failure> {
         let selection = options.scope.select(backup_name(session, &options.backup)?)?;
         let path = required("output", &options.output)?;
         let store = store.config()?.open()?;
-        let accepted = accept::read(&options.accept, &[Risk::OldAccess])?;
+        let accepted = accept::read(&options.accept, &[Risk::OldAccess, Risk::WithheldObjects])?;
         let (backup, warning) =
             kvorum_backup::fetch(&store, &selection, &accepted, path.as_ref(), &progress()).await?;
         warn(warning.as_slice());

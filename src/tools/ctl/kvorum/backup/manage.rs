@@ -17,7 +17,8 @@ pub(super) fn commands() -> [Command; 5] {
         online_with("prune --store=<STORE> --schedule=<NAME> <--keep-last=<INT>|--keep-within=<DURATION>>", "Deletes a schedule's old backups and archive segments", prune),
         online_with("delete <NAME> --store=<STORE>", "Deletes one backup", delete).details(
             "Refuses if an archive needs the backup as its base, or if it is the newest or the last restorable \
-             point of its history. It first downloads and checks the backups that take over.",
+             point of its history. It first downloads and checks the backups that take over. With --force, NAME can \
+             also be the ID of an archive chain, or the path of an object that the store withholds.",
         ),
         online_with("delete-history <ID> --store=<STORE>", "Deletes all backups and archive segments of a history", delete_history),
         online_with("require-encryption --store=<STORE>", "Makes save and archive refuse to store plaintext", require_encryption),

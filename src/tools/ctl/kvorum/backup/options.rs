@@ -23,7 +23,8 @@ pub(super) const RISKS: &str = "Risks";
 
 /// The help of `--accept` for the risks of a restore.
 pub(super) const RESTORE_RISKS: &str = "OldAccess: use the restored point's users and roles. LostAccessChanges: go on \
-    without their last changes. OpenAccess: leave authentication disabled. LostLimits: go on without tenant limits";
+    without their last changes. OpenAccess: leave authentication disabled. LostLimits: go on without tenant limits. \
+    WithheldObjects: skip denied or cold objects";
 
 pub(super) fn invalid(message: impl Display) -> TransferError {
     FailureReason::InvalidArgument.error(message)
