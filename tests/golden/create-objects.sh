@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Records what a release's operator stores in Kubernetes: create-objects.sh RELEASE COMMIT
-# It needs the empty test Kubernetes of `make kube-up`, and leaves it empty.
+# It needs the empty test Kubernetes of `make kube-up`, and leaves its objects there.
 #
 #   objects.json   the hibernated cluster `db`, its backup, its schedule and its copy `staging`, with their Secrets and PVCs
 #   volumes/NAME   the files of each PVC. The clusters and the backup hold the key `release`
@@ -83,8 +83,3 @@ kube get pvc --no-headers -o custom-columns=:.metadata.name,:.spec.volumeName | 
   cp -a "$state/${volume/-volume-//volumes/}" "volumes/$claim"
 done
 pack "objects-$release" objects.json volumes
-
-kubectl delete namespace kvorum-demo
-helm uninstall kvorum-operator --namespace kvorum-system
-kubectl delete namespace kvorum-system
-kubectl get crds -o name | grep kvorum.dev | xargs -r kubectl delete
