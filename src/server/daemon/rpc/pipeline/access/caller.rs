@@ -3,10 +3,8 @@
 use std::sync::Arc;
 
 use kvorum_client::{CredentialHashes, KeyHash, ServiceRole};
-use kvorum_state::apply::{Command, State};
-use kvorum_state::auth::{
-    AuthError, AuthStore, Identity, Mode, Policy, ROOT, Readable, Registration, Session,
-};
+use kvorum_state::apply::{Command, Policy, State};
+use kvorum_state::auth::{AuthError, AuthStore, Identity, Mode, ROOT, Readable, Registration, Session};
 use kvorum_state::mvcc::KeyRange;
 use tonic::Status;
 
