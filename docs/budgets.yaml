@@ -2,7 +2,7 @@
 # Words are counted as by `wc -w`. Generated pages and blocks, develop/ and decisions/ do not count.
 
 # The sum of `pages`. Lower it with each budget that you lower, and never raise it.
-total: 105498
+total: 105258
 
 # The features of 0.8 may add pages or raise budgets by this many words in all.
 allowance: 4700
@@ -20,8 +20,8 @@ pages:
   backups/encryption-and-drills.md: 2862
   backups/history-and-diff.md: 1699
   backups/restore-in-place.md: 859
-  backups/restore.md: 6010
-  backups/stores.md: 1758
+  backups/restore.md: 6006
+  backups/stores.md: 1750
   backups/undo.md: 2655
   clients/examples.md: 264
   clients/gateway.md: 1152
@@ -44,7 +44,7 @@ pages:
   hosts/install.md: 1290
   hosts/members.md: 1751
   hosts/tls-and-users.md: 926
-  kubernetes/gitops.md: 2229
+  kubernetes/gitops.md: 2189
   kubernetes/members.md: 1847
   kubernetes/operator.md: 1414
   kubernetes/pause-and-delete.md: 1204
@@ -52,7 +52,7 @@ pages:
   kubernetes/plugin.md: 1272
   kubernetes/production.md: 615
   kubernetes/settings.md: 1641
-  kubernetes/tls.md: 2507
+  kubernetes/tls.md: 2483
   kubernetes/users.md: 1956
   kubernetes/volumes.md: 970
   move/README.md: 399
@@ -67,7 +67,7 @@ pages:
   operate/sizing.md: 1641
   operate/tenant-limits.md: 1332
   operate/tenants.md: 2135
-  operate/upgrade.md: 3061
+  operate/upgrade.md: 2897
   reference/benchmarks.md: 1770
   reference/certificates.md: 1207
   reference/chart-values.md: 215

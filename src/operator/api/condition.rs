@@ -309,9 +309,8 @@ pub enum ConditionReason {
     /// Action: Bring back any member that is down. If the message names members with a lower maximum, wait for their
     /// rolling update.
     FeatureLevelPending,
-    /// Members run Kvorum 0.4 or older, or a release that does not support the cluster's feature level. The message has
-    /// the steps.
-    /// Action: [Upgrade the members](docs/operate/upgrade.md) as the message says.
+    /// Members run a release that is too old for this operator, or for the cluster's feature level.
+    /// Action: [Upgrade the members](docs/operate/upgrade.md#upgrade-from-an-older-release) as the message says.
     MembersTooOld,
     /// `spec.featureLevel` is below the cluster's level, which cannot be lowered.
     /// Action: Set `spec.featureLevel` to the level in the message, or remove the field.

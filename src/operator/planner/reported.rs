@@ -78,8 +78,9 @@ reasons! {
         /// The next step cannot start yet. It is a Warning if you must act.
         /// Action: If it is a Warning, do what `status.nextStep` says.
         Waiting,
-        /// A change cannot be applied.
-        /// Action: Fix the cause that `status.pendingChanges` gives, or revert the change.
+        /// A change cannot be applied, for example because an admission policy rejects or rewrites it.
+        /// Action: Fix the cause that the message names, or revert the change. `status.pendingChanges` lists a
+        /// cluster's blocked changes.
         ChangeBlocked,
         /// A restore in place has succeeded.
         /// Action: No action is needed.
