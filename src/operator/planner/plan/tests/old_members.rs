@@ -194,7 +194,7 @@ fn the_guard_holds_while_no_member_can_be_reached() {
 
 #[test]
 fn unknown_members_are_neither_updated_nor_reported_as_old() {
-    for minor in [4, 6] {
+    for minor in [4, 7] {
         let mut world = World::new(3);
         world.default_release = Release { major: 0, minor };
         world.settle();
