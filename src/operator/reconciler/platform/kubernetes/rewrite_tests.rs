@@ -258,7 +258,8 @@ async fn rewritten_metadata_is_not_written_in_a_loop() {
 #[tokio::test]
 async fn a_role_label_and_a_volume_record_must_match() {
     let role: Policy = |object| object["metadata"]["labels"][ROLE_LABEL] = json!("voter");
-    let record: Policy = |object| object["metadata"]["annotations"]["kvorum.dev/attempt"] = json!("7");
+    let record: Policy =
+        |object| object["metadata"]["annotations"]["kvorum.dev/founding-attempt"] = json!("7");
     for (policy, expected, writes) in
         [(role, "role label of Pod db-2 to learner", 1), (record, "annotations of PVC db-0", 3)]
     {
@@ -313,7 +314,11 @@ async fn a_reduced_expansion_counts_as_refused() {
 #[tokio::test]
 async fn a_pod_that_loses_its_annotations_does_not_look_outdated() {
     let policy: Policy = |object| remove(&mut object["metadata"]["annotations"], SETTINGS);
-    let cluster = Cluster::new(policy, |found| drop(found.pods.remove(&member(0))));
+    let mut cluster = Cluster::new(policy, |found| {
+        found.pods.remove(&member(0));
+        found.cluster.spec.image = Some("kvorum:2".into());
+    });
+    cluster.effective.settings = Settings::of(&cluster.effective.spec);
     let start = Step::Start(StartOptions {
         member: member(0),
         initial_cluster_state: InitialClusterState::Existing,
