@@ -96,7 +96,7 @@ fn a_restore_without_the_member_flags_starts_as_one_of_several_members_only_by_f
                     error.contains("--initial-cluster has 2 members")
                         && error.contains("--force-new-cluster")
                 );
-                let command = error.split('`').nth(1).unwrap();
+                let command = shlex::split(error.split('`').nth(1).unwrap()).unwrap().join(" ");
                 member.wipe();
                 run(&command.replace("FILE", &file).replace("DIR", member.data_dir.to_str().unwrap()))
                     .await
