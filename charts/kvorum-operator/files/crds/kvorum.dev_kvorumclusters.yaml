@@ -452,10 +452,10 @@ spec:
                     nullable: true
                     properties:
                       accept:
-                        description: Risks that must not stop the restore. `OldAccess` uses the restored point's users and roles in place of the newest. `LostAccessChanges` goes on although their last changes are in no backup. `OpenAccess` leaves authentication disabled. `LostLimits` goes on without tenant limits. `spec.auth` implies `LostAccessChanges` and `OpenAccess`, because the operator applies it again.
+                        description: Risks that must not stop the restore. `OldAccess` uses the restored point's users and roles in place of the newest. `LostAccessChanges` goes on although their last changes are in no backup. `OpenAccess` leaves authentication disabled. `LostLimits` goes on without tenant limits. `WithheldObjects` skips objects that the store denies or keeps in an archive tier. `spec.auth` implies `LostAccessChanges` and `OpenAccess`, because the operator applies it again.
                         items:
                           maxLength: 32
-                          pattern: ^(OldAccess|LostAccessChanges|OpenAccess|LostLimits)$
+                          pattern: ^(OldAccess|LostAccessChanges|OpenAccess|LostLimits|WithheldObjects)$
                           type: string
                         maxItems: 16
                         type: array
@@ -4963,10 +4963,10 @@ spec:
                     nullable: true
                     properties:
                       accept:
-                        description: Risks that must not stop the restore. `OldAccess` uses the restored point's users and roles in place of the newest. `LostAccessChanges` goes on although their last changes are in no backup. `OpenAccess` leaves authentication disabled. `LostLimits` goes on without tenant limits. `spec.auth` implies `LostAccessChanges` and `OpenAccess`, because the operator applies it again.
+                        description: Risks that must not stop the restore. `OldAccess` uses the restored point's users and roles in place of the newest. `LostAccessChanges` goes on although their last changes are in no backup. `OpenAccess` leaves authentication disabled. `LostLimits` goes on without tenant limits. `WithheldObjects` skips objects that the store denies or keeps in an archive tier. `spec.auth` implies `LostAccessChanges` and `OpenAccess`, because the operator applies it again.
                         items:
                           maxLength: 32
-                          pattern: ^(OldAccess|LostAccessChanges|OpenAccess|LostLimits)$
+                          pattern: ^(OldAccess|LostAccessChanges|OpenAccess|LostLimits|WithheldObjects)$
                           type: string
                         maxItems: 16
                         type: array
