@@ -163,7 +163,9 @@ fn a_password_with_a_byte_order_mark_opens_a_user_with_or_without_it() {
 #[test]
 fn a_new_password_is_its_whole_line_except_under_the_name_etcdctl() {
     kvorum_test(LIMIT, async |ctx| {
-        let cluster = Cluster::start_new(ctx, ClusterConfig { members: 1, ..ClusterConfig::default() }).await;
+        let flags = vec!["--bcrypt-cost=4".to_owned()];
+        let cluster =
+            Cluster::start_new(ctx, ClusterConfig { members: 1, flags, ..ClusterConfig::default() }).await;
         let url = &cluster.members[0].client_url;
         let ctl = Tool::kvorumctl();
         let directory = ctx.cluster_dir();
@@ -187,7 +189,8 @@ fn a_new_password_is_its_whole_line_except_under_the_name_etcdctl() {
             (&etcdctl, "user passwd old --interactive=false", phrase, true),
         ];
         for (tool, line, input, is_cut) in cases {
-            let run = tool.run(&Step::line(line).stdin(&input.repeat(2)), Some(url)).await;
+            let step = Step::line(line).arg("--command-timeout=60s").stdin(&input.repeat(2));
+            let run = tool.run(&step, Some(url)).await;
             assert_eq!((run.code, run.err.contains("first word")), (Some(0), is_cut), "{line}: {}", run.err);
             assert!(!run.err.contains("kettle"), "{line}: {}", run.err);
         }
