@@ -18,9 +18,9 @@ use crate::history::{Histories, History};
 use crate::legacy::audit;
 use crate::progress::Progress;
 use crate::restore::caveat::SKIPPED_WITHHELD;
-use crate::restore::plan::{self, Plan};
+use crate::restore::plan::Plan;
 use crate::restore::withheld::{self, Purpose};
-use crate::restore::{Planned, Preview, Selection, access, preview};
+use crate::restore::{Planned, Preview, Selection, access, preview, served};
 use crate::scanner::check_backup;
 use crate::store::Store;
 use crate::{download, drilled_keys, plaintext, segments};
@@ -205,12 +205,9 @@ fn warn_of_withheld(catalog: &Catalog) -> Option<String> {
     let found = Summary::of(&catalog.withheld)?;
     let names = Vec::from_iter(catalog.withheld.iter().take(WITHHELD_NAMES_MAX).map(Withheld::name));
     let rest = if names.len() < catalog.withheld.len() { ", and others that `-w json` lists" } else { "" };
-    Some(format!(
-        "the list may be incomplete, because {} ({:.400}{rest}): {:.500}",
-        found.describe(),
-        names.join(", "),
-        found.first.error.message
-    ))
+    let (clause, names) = (found.describe(), names.join(", "));
+    let names = if clause.ends_with(&names) { String::new() } else { format!(" ({names:.400}{rest})") };
+    Some(format!("the list may be incomplete, because {clause}{names}: {:.700}", found.first.error.message))
 }
 
 fn windows(history: &History<'_>) -> Vec<ListedWindow> {
@@ -242,9 +239,8 @@ pub async fn verify(
     scratch: &Path,
     progress: &Progress,
 ) -> Result<Verification> {
-    let catalog = &audit::load_catalog(store, scratch).await?;
-    let plan = plan::prepare(store, catalog, selection).await;
-    let plan = plan.map_err(|error| withheld::explain(catalog, selection, error))?;
+    let catalog = &mut audit::load_catalog(store, scratch).await?;
+    let plan = served::prepare(store, catalog, selection, Purpose::Restore).await?;
     // This fails in place of a question, because the point that it would verify may be the wrong one.
     accepted.require_all(Planned { store, catalog, selection, plan: &plan }.assess_withheld()?)?;
     let chain = catalog.chain(&plan.chain).filter(|_| !plan.segments.is_empty());
@@ -332,9 +328,8 @@ pub async fn fetch(
         );
     }
     let directory = output.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    let catalog = audit::load_catalog(store, directory).await?;
-    let backup = plan::newest_backup(&catalog, selection);
-    let plan = Plan::backup_only(backup.map_err(|error| withheld::explain(&catalog, selection, error))?);
+    let mut catalog = audit::load_catalog(store, directory).await?;
+    let plan = served::prepare(store, &mut catalog, selection, Purpose::Fetch).await?;
     let manifest = &plan.base;
     let skipped = withheld::find(&catalog, selection, &plan, Purpose::Fetch);
     let risks = [access::assess_file(&catalog, manifest), withheld::assess(&skipped, &plan)?];

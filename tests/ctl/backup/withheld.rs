@@ -214,6 +214,44 @@ fn a_withheld_segment_or_snapshot_stops_retention_until_it_is_deleted() {
 }
 
 #[test]
+fn a_restore_skips_a_cold_base_or_end_of_the_archive_only_if_that_is_accepted() {
+    test(async |s3, store, source| {
+        let (_, chain) = archive(&store, source, &["b2", "b3"]).await;
+        let latest = store.ok("verify").await["revision"].as_i64().unwrap();
+        let object = |part: &str| {
+            stored(s3).into_iter().rfind(|key| key.contains(part) && key.ends_with(".zst")).unwrap()
+        };
+        let target = standby(store.ctx).await;
+        let store = store.at(&target);
+        let lines = ["restore", "verify", "fetch --output=out.db"];
+
+        withhold(s3, UNAVAILABLE, &[&object("/b3/")]);
+        store.fails(&format!("verify {ACCEPT}"), UNAVAILABLE.1).await;
+        withhold(s3, COLD, &[&object("/b3/")]);
+        for line in lines {
+            assert_contains(&store.fails(line, Reason::ConfirmationRequired).await, &["backup b3", ACCEPT]);
+        }
+        store.fails(&format!("verify b3 {ACCEPT}"), COLD.1).await;
+        let verified = store.ok(&format!("verify {ACCEPT}")).await;
+        assert!(verified["backup"]["name"] == "b2" && verified["revision"] == latest, "{verified}");
+        assert!(store.stderr(&format!("fetch --output=out.db {ACCEPT}")).await.contains("were skipped"));
+        let restored = store.ok(&format!("restore {ACCEPT}")).await;
+        assert!(
+            restored["restoredRevision"] == latest && warnings(&restored).contains("skipped"),
+            "{restored}"
+        );
+
+        withhold(s3, DENIED, &[".db"]);
+        assert_contains(&store.fails(&format!("verify {ACCEPT}"), DENIED.1).await, &["Without it"]);
+
+        // The last write is only in the archive.
+        withhold(s3, DENIED, &[&format!("{chain}/0")]);
+        store.fails("verify", Reason::ConfirmationRequired).await;
+        assert_eq!(store.ok(&format!("verify {ACCEPT}")).await["revision"], latest - 1);
+    });
+}
+
+#[test]
 fn a_withheld_declaration_is_not_taken_for_a_copy() {
     test(async |s3, store, source| {
         put(source, "old", 8).await;
@@ -391,6 +429,18 @@ fn a_drill_and_a_diff_do_not_take_a_withheld_backup_for_absent() {
         }
         serve_all(s3);
         Ctl(store.clone()).try_json(&diff).await.unwrap();
+    });
+}
+
+#[test]
+fn history_warns_if_a_withheld_archive_has_its_times() {
+    test(async |s3, store, source| {
+        archive(&store, source, &["later"]).await;
+        let ctl = Ctl(store);
+        assert_eq!(warnings(&ctl.try_json("history key").await.unwrap()), "");
+        withhold(s3, DENIED, &["chain.json"]);
+        let found = ctl.try_json("history key").await.unwrap();
+        assert_contains(&warnings(&found), &["some times of revisions may be missing", "chain.json"]);
     });
 }
 

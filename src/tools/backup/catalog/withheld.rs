@@ -109,7 +109,10 @@ impl<'a> Summary<'a> {
     /// Returns an error with the store's reason and the way out. `outcome` says what the command did not do.
     pub(crate) fn refuse(&self, outcome: &str) -> TransferError {
         let Withheld { subject, error } = self.first;
-        let remove = format!("remove it with `kvorumctl backup delete {} --force`", self.first.name());
+        let remove = format!(
+            "remove it with `kvorumctl backup delete {} --force` and the store's flags",
+            self.first.name()
+        );
         let advice = match subject {
             _ if self.first.is_transient() => "Try again".to_owned(),
             Subject::Segment { chain, .. } => {

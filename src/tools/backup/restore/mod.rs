@@ -12,6 +12,7 @@ pub(crate) mod plan;
 pub(crate) mod relatives;
 mod replay;
 pub(crate) mod select;
+pub(crate) mod served;
 mod settings;
 mod stream;
 mod tenants;
@@ -250,9 +251,8 @@ impl Restore<'_> {
     }
 
     async fn import_backup(&self, store: &Store, selection: &Selection) -> Result<RestoreResult> {
-        let catalog = &audit::load_catalog(store, &self.options.scratch_dir).await?;
-        let plan = plan::prepare(store, catalog, selection).await;
-        let plan = &plan.map_err(|error| withheld::explain(catalog, selection, error))?;
+        let catalog = &mut audit::load_catalog(store, &self.options.scratch_dir).await?;
+        let plan = &served::prepare(store, catalog, selection, Purpose::Restore).await?;
         let stays_low =
             self.options.above_revision < SAFE_LIMIT && lower::is_recorded(catalog, &plan.base.info.history);
         self.import_plan(

@@ -3,6 +3,7 @@
 //! Every target becomes a revision of one history first. The latest point is the highest revision that the store shows
 //! any trace of, so a plan that cannot reach it is refused.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use jiff::Timestamp;
@@ -54,12 +55,21 @@ pub(crate) struct Plan {
     pub revision: i64,
     /// The history's highest revision in the store.
     pub seen_revision: i64,
+    /// The names of the withheld objects that a better plan would have needed.
+    pub skipped: BTreeSet<String>,
 }
 
 impl Plan {
     pub(crate) fn backup_only(backup: &Backup) -> Plan {
         let (base, revision) = (backup.manifest.clone(), backup.info().revision);
-        Plan { base, chain: String::new(), segments: Vec::new(), revision, seen_revision: 0 }
+        Plan {
+            base,
+            chain: String::new(),
+            segments: Vec::new(),
+            revision,
+            seen_revision: 0,
+            skipped: BTreeSet::new(),
+        }
     }
 
     fn replay(base: &Backup, span: Span<'_>, revision: i64) -> Plan {

@@ -9,6 +9,7 @@
 //! | Last segment of a chain | The plan replays that chain, so its base may be from a discarded branch |
 //! | Declared role | The restore chooses the history, or a successor has other access rules |
 //! | Snapshot, inferred histories | The store has objects that name no history |
+//! | Snapshot or segment | The plan was made again without it (see [`super::served`]) |
 //!
 //! After a transient error, the restore fails and can be repeated. A denied or cold object needs
 //! [`Risk::WithheldObjects`].
@@ -40,7 +41,8 @@ pub(crate) fn find<'a>(
     let histories = Histories::of(catalog);
     let Some(history) = histories.get(&plan.base.info.history) else { return Vec::new() };
     let decision = Decision { catalog, histories: &histories, history, selection, plan, purpose };
-    catalog.withheld.iter().filter(|object| decision.depends_on(object)).collect()
+    let matters = |object: &&Withheld| plan.skipped.contains(&object.name()) || decision.depends_on(object);
+    catalog.withheld.iter().filter(matters).collect()
 }
 
 /// Returns the risk of skipping these objects. Fails if one may be served again, or the plan cannot do without it.
@@ -58,7 +60,7 @@ pub(crate) fn assess(objects: &[&Withheld], plan: &Plan) -> Result<Option<(Risk,
         return Err(found.refuse("the right point and its access rules are unknown"));
     }
     let cause = format!(
-        "{}, which may show newer data, or that authentication, users or roles have changed ({:.350}). Make it readable",
+        "{}, which may show newer data, or that authentication, users or roles have changed ({:.700}). Make it readable",
         found.describe(),
         found.first.error.message
     );
@@ -66,7 +68,7 @@ pub(crate) fn assess(objects: &[&Withheld], plan: &Plan) -> Result<Option<(Risk,
 }
 
 /// Corrects the error of a plan that could not be made. The listing alone shows that a named backup does not exist.
-pub(crate) fn explain(catalog: &Catalog, selection: &Selection, error: TransferError) -> TransferError {
+pub(super) fn explain(catalog: &Catalog, selection: &Selection, error: TransferError) -> TransferError {
     let is_named_unread = selection.backup.as_ref().is_some_and(|name| catalog.backup(name).is_err());
     if is_named_unread { error } else { catalog.explain(error) }
 }

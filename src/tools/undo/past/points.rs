@@ -265,6 +265,12 @@ impl Past {
             }
             times.extend(found);
         }
+        let is_exact = |revision: &i64| times.get(revision).is_some_and(|known| known.not_before.is_none());
+        if !revisions.iter().all(is_exact)
+            && let Some(problem) = &self.lineage().await?.inventory.problem
+        {
+            self.warn(format!("some times of revisions may be missing: {problem}"));
+        }
         Ok(())
     }
 }
