@@ -9,7 +9,7 @@
 //! | The wanted or the live object has changed | `Send` |
 //! | Nothing has changed | `Skip` |
 //! | Nothing has changed, and later steps rely on the field | `Fail`, and `Send` after [`RETRY_AFTER`] |
-//! | Only the wanted data of a Secret has changed, which the caller may generate anew each time | The same |
+//! | Only the wanted data of a Secret has changed, which the caller may regenerate each time | The same |
 //! | The object has lost the label by which the operator watches it | `Skip`, and `Send` after [`UNWATCHED_RETRY_AFTER`] |
 //!
 //! A write is reported only once it is due again, so the API server's defaults stay quiet. Nothing here affects safety:
