@@ -46,7 +46,8 @@ pub(crate) fn mutating_policy(bench: &'static Bench) -> Result<()> {
     wait_for_no_writes(bench, &webhook)?;
     let warnings = blocked(&db)?;
     for (object, field) in REWRITTEN {
-        let matching = warnings.iter().filter(|note| note.contains(&format!("{field}; exempt {object}")));
+        let matching =
+            warnings.iter().filter(|note| note.contains(&format!("rewrites {field}; exempt {object}")));
         ensure!(matching.count() == 1, "not one Warning about {field} of {object}: {warnings:#?}");
     }
 
