@@ -53,6 +53,8 @@ fn filter(input: &[u8], read_bytes: usize) -> Option<Vec<u8>> {
             output.extend_from_slice(&bytes);
         }
     }
-    assert!(filter.take_small_frames() <= input.len() / 9, "more frames were counted than sent");
+    let frames = filter.take_frames();
+    assert!(frames <= input.len() / 9, "more frames were counted than sent");
+    assert!(filter.take_small_frames() <= frames, "a small frame was not counted as a frame");
     Some(output)
 }
