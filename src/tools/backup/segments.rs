@@ -1,5 +1,6 @@
 //! Reads and writes the archive segments in a store.
 
+use std::cmp::Reverse;
 use std::pin::pin;
 
 use bytes::Bytes;
@@ -71,6 +72,24 @@ pub(crate) async fn read_stored(store: &Store, chain: &str, name: SegmentName) -
     Stored::decode(chain, name, &bytes.ok_or_else(|| damaged(chain, name, "it was deleted"))?)
 }
 
+/// Reads the newest segment that ends with the last revision. Skips the heartbeats that a running archiver has
+/// replaced since the listing.
+pub(crate) async fn read_last(
+    store: &Store,
+    chain: &str,
+    listed: &[SegmentName],
+) -> Result<Option<(SegmentName, Stored)>> {
+    let last = listed.iter().map(|name| name.last).max();
+    let mut names = Vec::from_iter(listed.iter().copied().filter(|name| Some(name.last) == last));
+    names.sort_unstable_by_key(|name| Reverse(name.time));
+    for name in names {
+        if let Some(bytes) = store.get(&name.path(chain)).await? {
+            return Ok(Some((name, Stored::decode(chain, name, &bytes)?)));
+        }
+    }
+    Ok(None)
+}
+
 /// Checks that a segment is intact. The archiver keeps replacing its heartbeats, so one of those may be gone.
 pub(crate) async fn check(store: &Store, chain: &str, name: SegmentName) -> Result<()> {
     match store.get(&name.path(chain)).await? {
@@ -86,4 +105,26 @@ pub(crate) async fn check(store: &Store, chain: &str, name: SegmentName) -> Resu
 
 fn forked(chain: &str, name: SegmentName, revision: i64) -> TransferError {
     damaged(chain, name, format!("it follows another revision {revision} than the chain has"))
+}
+
+#[cfg(test)]
+mod tests {
+    use jiff::Timestamp;
+
+    use super::*;
+    use crate::store::tests::store_with;
+
+    #[tokio::test]
+    async fn a_replaced_heartbeat_does_not_hide_the_end_of_a_chain() {
+        let (_root, store) = store_with(&[]);
+        let heartbeat =
+            |last, second| SegmentName { after: last, last, time: Timestamp::from_second(second).unwrap() };
+        let listed = [heartbeat(4, 1), heartbeat(5, 2), heartbeat(5, 3), heartbeat(5, 4)];
+        let mut found = Vec::new();
+        for name in &listed[..3] {
+            write(&store, "c", *name, Segment::default().compress()).await.unwrap();
+            found.push(read_last(&store, "c", &listed).await.unwrap().map(|(name, _)| name));
+        }
+        assert_eq!(found, [None, Some(listed[1]), Some(listed[2])]);
+    }
 }

@@ -167,8 +167,10 @@ impl Archiver {
     pub(super) async fn reach(&self, revision: i64) -> (String, Window) {
         let now = jiff::Timestamp::now();
         let is_reached = |window: Window| window.end_revision >= revision && window.end_time > now;
+        // Until it has opened a chain, an archiver reports the window that others have stored.
+        let is_running = |status: &ArchiveStatus| !status.chain.is_empty() && status.error.is_none();
         let status = self
-            .wait("the window", |status| status.error.is_none() && status.window.is_some_and(is_reached))
+            .wait("the window", |status| is_running(status) && status.window.is_some_and(is_reached))
             .await;
         (status.chain, status.window.unwrap())
     }

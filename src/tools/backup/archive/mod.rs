@@ -160,12 +160,11 @@ impl Archiver {
 
     /// Returns `None` if the chain has no revision that could be compared with the cluster's history.
     async fn read_tip(&self, chain: &Chain) -> Result<Option<Tip>> {
-        let Some(name) = chain.last_segment() else { return Ok(None) };
         let own_key = self.store.keys.encryptor().map(|encryptor| encryptor.digest_key.id());
-        let stored = match segments::read_stored(&self.store, &chain.id, name).await {
+        let (name, stored) = match segments::read_last(&self.store, &chain.id, &chain.segments).await {
             Err(error) if error.reason.is_transient() => return Err(error),
-            Err(_) => return Ok(None),
-            Ok(stored) => stored,
+            Err(_) | Ok(None) => return Ok(None),
+            Ok(Some(last)) => last,
         };
         let witness = stored.witness();
         let (digest, complete_until) = match stored {

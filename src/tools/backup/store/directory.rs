@@ -109,20 +109,9 @@ mod tests {
 
     use super::*;
     use crate::store::Store;
-    use crate::store::config::tests::config;
+    use crate::store::tests::store_with;
 
     const HOUR: Duration = Duration::from_hours(1);
-
-    fn store_with(files: &[&str]) -> (TempDir, Store) {
-        let root = TempDir::new().unwrap();
-        for file in files.iter().map(|file| root.path().join(file)) {
-            fs::create_dir_all(file.parent().unwrap()).unwrap();
-            fs::write(file, "data").unwrap();
-        }
-        let mut config = config(&format!("file://{}", root.path().display()), &[]);
-        config.endpoint = None;
-        (root, config.open().unwrap())
-    }
 
     fn tree(root: &TempDir) -> Vec<String> {
         let entries = WalkDir::new(root).min_depth(1).sort_by_file_name().into_iter();

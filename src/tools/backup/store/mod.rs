@@ -240,3 +240,24 @@ impl Store {
         reason.error(format!("cannot {action} {path} in {}; {advice}: {cause}", self.url))
     }
 }
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use std::fs;
+
+    use tempfile::TempDir;
+
+    use super::Store;
+    use super::config::tests::config;
+
+    pub(crate) fn store_with(files: &[&str]) -> (TempDir, Store) {
+        let root = TempDir::new().unwrap();
+        for file in files.iter().map(|file| root.path().join(file)) {
+            fs::create_dir_all(file.parent().unwrap()).unwrap();
+            fs::write(file, "data").unwrap();
+        }
+        let mut config = config(&format!("file://{}", root.path().display()), &[]);
+        config.endpoint = None;
+        (root, config.open().unwrap())
+    }
+}
