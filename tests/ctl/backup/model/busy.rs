@@ -85,9 +85,12 @@ async fn run(ctl: Ctl<'_>, member: &Member, seed: u64, is_loop: bool) {
     let found = ctl.try_json("diff /app/").await.unwrap()["largestDeletions"][0]["command"].take();
     let line = found.as_str().unwrap().strip_prefix("kvorumctl ").unwrap();
 
-    // History fills the quota until the undo does not fit.
+    // History fills the quota until the undo does not fit. The values are small, because each commit of etcd copies
+    // the neighbors of the newest revision, and large ones would take the rest of the quota at once.
     while !ctl.try_json(&format!("{line} --dry-run")).await.unwrap()["space"].to_string().contains("false") {
-        put(member, "/filler", 4 * USER_BYTES).await;
+        for _ in 0..12 {
+            put(member, "/filler", USER_BYTES / 4).await;
+        }
         app.delete("/filler").await;
     }
     let confirm = ctl.try_plan(line).await.unwrap();
