@@ -64,7 +64,7 @@ async fn populate(etcd: &Member) {
 async fn promote_during(migrate: &Migrate<'_>, etcd: &Member, command: &str) -> Running {
     let snapshots = || etcd.log_text().matches("successfully sent database snapshot").count();
     let before = snapshots();
-    let promotion = migrate.spawn(&format!("{UNFENCED} --accept=WeakerTransport --quiet-period=2s"));
+    let promotion = migrate.spawn(&format!("{UNFENCED} --accept=WeakerTransport --quiet-period=6s"));
     until("the final snapshot", WAIT_TIMEOUT, async || holds(snapshots() > before, before)).await;
     promotion.process.signal(Signal::STOP);
     etcdctl(etcd, &format!("{ROOT} {command}")).await.unwrap();
