@@ -19,9 +19,9 @@ tests/tools/install.sh test-slow
 $(call run-tests,quick) --workspace --ignore-default-filter $(foreach test,$(TESTS),'$(test)')
 endef
 
-test-slow: tools ## run the tests that `make test` leaves out; CI runs both
+test-slow: tools ## run the tests that `make test` leaves out, or a part of them with SHARE=1/3
 	cargo test $(BUILD) --workspace --doc
-	$(call run-tests,quick) --workspace --ignore-default-filter \
+	$(call run-tests,quick) --workspace --ignore-default-filter $(addprefix --partition hash:,$(SHARE)) \
 	  --filterset 'not default()$(foreach test,$(SLOWEST), and not test($(test)))'
 
 # Cargo runs these itself, so nothing is installed. It skips the model checks and the one test that needs a tool.

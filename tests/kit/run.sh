@@ -4,7 +4,7 @@
 #   run.sh PROFILE [ARGUMENT...]   a profile of .config/nextest.toml, and arguments of `cargo nextest run`
 #
 # EXPECTED_NAMES   words that must each match a test that ran
-# JOBS             the number of tests at a time. Most process tests wait, so the default is five for each core.
+# JOBS             the number of tests at a time. Most process tests wait, so the default is four for each core.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -29,7 +29,7 @@ tests/tools/install.sh nextest >/dev/null
 
 # The profile `long` has its own limit. A test needs about 256 MiB, which limits a machine with many cores.
 if [[ -z ${JOBS:-} && $profile != long ]]; then
-  by_cores=$((5 * $(nproc)))
+  by_cores=$((4 * $(nproc)))
   by_memory=$(awk '/^MemAvailable:/ { print int($2 / 262144) + 1 }' /proc/meminfo)
   JOBS=$((by_cores < by_memory ? by_cores : by_memory))
 fi
