@@ -6,7 +6,7 @@ cd "$(dirname "$0")"
 # Kubernetes needs a newer Go than the other tools. The go command downloads it as a module.
 export GOTOOLCHAIN=go1.27.5
 
-for package in storage/{cacher,etcd3,storagebackend/factory} registry/generic/registry; do
+for package in storage/{cacher,cacher/delegator,etcd3,storagebackend/factory} registry/generic/registry; do
   go test -c -vet=off -trimpath -ldflags='-s -w' -o "$1/kubernetes-tests/${package##*/}/test" \
     "k8s.io/apiserver/pkg/$package"
 done
