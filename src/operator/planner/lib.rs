@@ -57,6 +57,11 @@ pub use settings::Settings;
 pub use step::{OwnedResources, Plan, StartOptions, Step};
 pub use validate::{Invalid, validate};
 
+/// Applies the views to what a platform has observed.
+pub fn prepare(observed: Observed) -> Observed {
+    protection::view(import::view(retired::view(in_place::view(observed))))
+}
+
 /// The explorations spend most of their time allocating.
 #[cfg(test)]
 #[global_allocator]

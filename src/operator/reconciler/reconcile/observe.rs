@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use kvorum_planner::names::MemberName;
 use kvorum_planner::observed::{Observed, Registry};
-use kvorum_planner::{in_place, protection, retired};
 use kvorum_proto::etcdserverpb::AuthStatusResponse;
 use tokio::sync::Notify;
 use tokio::time::timeout;
@@ -76,9 +75,7 @@ impl<P: Platform> Observer<'_, P> {
 
 /// Applies the planner's views. The result is boxed, because each copy would enlarge the stack frame of a future.
 fn prepare(observed: Observed) -> Box<Observed> {
-    Box::new(with_https(protection::view(kvorum_planner::import::view(retired::view(in_place::view(
-        observed,
-    ))))))
+    Box::new(with_https(kvorum_planner::prepare(observed)))
 }
 
 /// Switches the addresses of members with TLS to `https`.

@@ -7,8 +7,13 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use kvorum_api::{ConditionType, OnDrain};
+use kvorum_core::feature::FeatureLevel;
+use serde_json::{Value, json};
 
+use super::model::stores::{Namespace, Store};
 use super::model::{VolumeFault, World};
+use super::stores::{at_revision, restored};
+use crate::import::Action;
 use crate::names::MemberName;
 use crate::observed::{Observed, PodState, Response};
 use crate::reason::WaitingOn;
@@ -19,18 +24,57 @@ const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/plan/tests/transcr
 
 const RECONCILES_MAX: usize = 1000;
 
-struct Transcript {
-    world: World,
+/// A model that a transcript can follow.
+trait Subject {
+    fn world(&self) -> &World;
+    /// Returns the plan, and what the operator did to the jobs.
+    fn reconcile_once(&mut self) -> (Plan, Vec<Action>);
+    /// Returns whether a member or a job has made progress.
+    fn advance_once(&mut self) -> bool;
+}
+
+impl Subject for World {
+    fn world(&self) -> &World {
+        self
+    }
+
+    fn reconcile_once(&mut self) -> (Plan, Vec<Action>) {
+        (self.reconcile(1.0, true), Vec::new())
+    }
+
+    fn advance_once(&mut self) -> bool {
+        self.advance_all() > 0
+    }
+}
+
+impl Subject for Namespace {
+    fn world(&self) -> &World {
+        &self.world
+    }
+
+    fn reconcile_once(&mut self) -> (Plan, Vec<Action>) {
+        self.world.is_recorded = true;
+        self.decide_and_act(true)
+    }
+
+    fn advance_once(&mut self) -> bool {
+        self.advance()
+    }
+}
+
+struct Transcript<S = World> {
+    subject: S,
     text: String,
     start: jiff::Timestamp,
     /// The last line for each member, and for each other label. A line is written only if it has changed.
     lines: BTreeMap<String, String>,
 }
 
-impl Transcript {
-    fn new(world: World) -> Self {
-        let mut transcript = Self { start: world.now, world, text: String::new(), lines: BTreeMap::new() };
-        let observed = transcript.world.observe();
+impl<S: Subject> Transcript<S> {
+    fn new(subject: S) -> Self {
+        let observed = subject.world().observe();
+        let mut transcript =
+            Self { start: observed.now, subject, text: String::new(), lines: BTreeMap::new() };
         for member in transcript.describe_changes(&observed) {
             writeln!(transcript.text, "{member}").unwrap();
         }
@@ -38,20 +82,21 @@ impl Transcript {
     }
 
     /// Lets something happen, and reconciles until the operator has nothing left to do.
-    fn when(&mut self, event: &str, change: impl FnOnce(&mut World)) -> &mut Self {
+    fn when(&mut self, event: &str, change: impl FnOnce(&mut S)) -> &mut Self {
         writeln!(self.text, "\n> {event}").unwrap();
-        change(&mut self.world);
+        change(&mut self.subject);
         for _ in 0..RECONCILES_MAX {
-            let status = self.world.status.clone();
-            let plan = self.reconcile();
+            let status = self.subject.world().status.clone();
+            let (plan, actions) = self.reconcile();
             let needs_time = matches!(
                 plan.waiting_on,
                 Some(WaitingOn::EndpointRemoval { .. } | WaitingOn::Settled { .. })
             );
             if plan.step == Step::Nothing
-                && self.world.advance_all() == 0
+                && !self.subject.advance_once()
+                && actions.is_empty()
                 && !needs_time
-                && self.world.status == status
+                && self.subject.world().status == status
             {
                 return self;
             }
@@ -59,13 +104,9 @@ impl Transcript {
         panic!("the operator never comes to rest:\n{}", self.text);
     }
 
-    fn after(&mut self, seconds: i64) -> &mut Self {
-        self.when(&format!("{seconds} seconds pass."), |world| world.wait(seconds))
-    }
-
-    fn reconcile(&mut self) -> Plan {
-        let observed = self.world.observe();
-        let plan = self.world.reconcile(1.0, true);
+    fn reconcile(&mut self) -> (Plan, Vec<Action>) {
+        let observed = self.subject.world().observe();
+        let (plan, actions) = self.subject.reconcile_once();
         let seen = self.describe_changes(&observed);
         let action = match (&plan.step, &plan.waiting_on) {
             (Step::Nothing, Some(waiting_on)) => format!("wait for {waiting_on}"),
@@ -73,13 +114,22 @@ impl Transcript {
         };
         let decision = self.keep_if_new("decision", format!("{action}: {}", plan.reason));
         let report = self.keep_if_new("report", self.describe_status());
-        let warning =
-            self.world.event.as_ref().filter(|event| event.warning).map(|event| event.reason.clone());
+        let warning = self
+            .subject
+            .world()
+            .event
+            .as_ref()
+            .filter(|event| event.warning)
+            .map(|event| event.reason.clone());
 
         let mut rows: Vec<_> = seen.into_iter().map(|member| ("sees", member)).collect();
         if decision.is_some() {
             rows.extend([("does", action), ("because", plan.reason.to_string())]);
         }
+        rows.extend(actions.iter().map(|action| match action {
+            Action::Start(request) => ("runs", format!("kvorumctl {}", request.args.join(" "))),
+            Action::Remove(kind) => ("removes", format!("the job {}", kind.name("db"))),
+        }));
         rows.extend(report.map(|report| ("reports", report)));
         rows.extend(warning.map(|reason| ("warns", reason)));
         let seconds = observed.now.duration_since(self.start).as_secs();
@@ -88,7 +138,7 @@ impl Transcript {
                 if index == 0 { format!("\n{:02}:{:02}", seconds / 60, seconds % 60) } else { " ".repeat(5) };
             writeln!(self.text, "{time}  {label:7}  {line}").unwrap();
         }
-        plan
+        (plan, actions)
     }
 
     fn describe_changes(&mut self, observed: &Observed) -> Vec<String> {
@@ -101,7 +151,7 @@ impl Transcript {
     }
 
     fn describe_status(&self) -> String {
-        let status = &self.world.status;
+        let status = &self.subject.world().status;
         let mut parts = Vec::from_iter(status.phase.map(|phase| format!("{phase:?}")));
         for condition in &status.conditions {
             let is_notable = condition.status == kvorum_api::ConditionStatus::True
@@ -130,6 +180,12 @@ impl Transcript {
             stored == text,
             "{path} has changed. If you intend that, run make generate. It now is:\n{text}"
         );
+    }
+}
+
+impl Transcript {
+    fn after(&mut self, seconds: i64) -> &mut Self {
+        self.when(&format!("{seconds} seconds pass."), |world| world.wait(seconds))
     }
 }
 
@@ -293,4 +349,94 @@ fn recoveries() {
         "recovery-automatic",
         "If the survivor provably has every write, the recovery needs no confirmation",
     );
+}
+
+fn with_schedule(mut namespace: Namespace) -> Transcript<Namespace> {
+    namespace.schedule = Some(Vec::new());
+    Transcript::new(namespace)
+}
+
+/// Runs the first or the second command of the advice.
+fn paste(choice: usize) -> impl FnOnce(&mut Namespace) {
+    move |namespace| {
+        let command = namespace.ways().swap_remove(choice);
+        assert!(namespace.paste(&command), "{command}");
+    }
+}
+
+#[test]
+fn restores() {
+    with_schedule(Namespace::new(3, Store::Scheduled, at_revision(7)))
+        .when("The user creates a cluster with spec.bootstrap.restore.", |_| {})
+        .check("restore", "The members bootstrap in standby, and a job loads the backup");
+    with_schedule(Namespace::new(3, Store::Scheduled, Value::Null))
+        .when("The user creates a cluster whose schedule has backups.", |_| {})
+        .when("The user runs the command that restores them.", paste(0))
+        .check("store-check", "A cluster does not start empty beside its backups");
+
+    let mut serving = Namespace::new(3, Store::Empty, Value::Null);
+    serving.world.feature_level = FeatureLevel::LATEST;
+    serving.rest();
+    serving.store = Store::Scheduled;
+    Transcript::new(serving)
+        .when("The user sets spec.recovery.restore.", |namespace| {
+            let request = json!({ "schedule": { "name": "nightly" }, "toRevision": 7 });
+            namespace.world.spec.recovery.restore = serde_json::from_value(request).unwrap();
+        })
+        .when("The user confirms it.", |Namespace { world, .. }| {
+            let offered = world.status.in_place_restore.as_ref().unwrap().confirmation.clone();
+            world.spec.recovery.restore.as_mut().unwrap().confirm = offered;
+        })
+        .check("restore-in-place", "The old volumes stay as they are until new members have the backup");
+}
+
+#[test]
+fn decisions_about_data() {
+    running(3)
+        .when("The volumes are copied from another namespace, and get a new resource.", |world| {
+            world.pods.clear();
+            world.uid = "uid-2".to_owned();
+            world.status = Default::default();
+            for volume in world.volumes.values_mut() {
+                volume.annotations.origin = Some("original/db".to_owned());
+            }
+        })
+        .after(11)
+        .check("copy", "Copied volumes are only inspected, until the user makes them independent");
+
+    let mut protected = World::new(3);
+    protected.feature_level = FeatureLevel::LATEST;
+    protected.spec.network_policy = Some(Default::default());
+    protected.spec.tls = Some(Default::default());
+    protected.settle();
+    Transcript::new(protected)
+        .when("A manifest omits networkPolicy, and the Pod of db-1 is deleted.", |world| {
+            world.spec.network_policy = None;
+            world.lose_pod(&member(1));
+        })
+        .when("It also omits tls, and the Pod of db-1 is deleted.", |world| {
+            world.spec.tls = None;
+            world.lose_pod(&member(1));
+        })
+        .when("The user adds both sections again.", |world| {
+            world.spec.network_policy = Some(Default::default());
+            world.spec.tls = Some(Default::default());
+        })
+        .check("omission", "An omitted section turns no protection off");
+
+    running(3)
+        .when("All volumes are wiped.", |world| (0..3).for_each(|ordinal| world.wipe(&member(ordinal))))
+        .when("The user confirms an empty cluster.", |world| {
+            world.confirmed.empty = world.status.cluster_id.clone()
+        })
+        .check("discard-lost", "An empty cluster replaces a lost one only after a confirmation");
+    Transcript::new(restored(3, 7))
+        .when("The user recreates the resource with another restore point.", |namespace| {
+            namespace.recreate(at_revision(8));
+        })
+        .when("The user runs the command that discards the volumes.", paste(1))
+        .check(
+            "discard-other-point",
+            "Volumes with other data than the spec asks for are quarantined on request",
+        );
 }

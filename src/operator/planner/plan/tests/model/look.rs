@@ -167,7 +167,7 @@ impl World {
         self.observe_volumes(&mut observed);
         self.observe_site(&mut observed);
         self.observe_verification(&mut observed);
-        crate::protection::view(crate::retired::view(observed))
+        crate::prepare(observed)
     }
 
     fn probe_status(&self, name: &MemberName) -> Probe<Response> {

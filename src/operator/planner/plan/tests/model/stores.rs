@@ -15,9 +15,9 @@ use crate::helper::{Failure, HelperReason};
 use crate::import::{Action, Job, JobKind, JobRequest, JobState, Jobs, Standby, StandbyPhase, job_kinds};
 use crate::job::tests::Model;
 use crate::names::{CONFIRM, CONFIRM_EMPTY, MemberName};
-use crate::observed::{PodState, Schedule};
+use crate::observed::{Memory, PodState, Schedule};
 use crate::report::Transfers;
-use crate::step::Step;
+use crate::step::{Plan, Step};
 use crate::validate::document_with_status;
 
 pub(in crate::plan::tests) const HISTORY: &str = "00000000000000aa";
@@ -135,8 +135,6 @@ impl Namespace {
                 |acknowledged| Schedule { name: "nightly".to_owned(), acknowledged, ..Schedule::default() };
             seen.schedules = Ok(Vec::from_iter(self.schedule.clone().map(schedule)));
         }
-        look.seen = crate::import::view(look.seen);
-        let seen = &mut look.seen;
         let kinds = job_kinds(seen);
         let jobs = self.jobs.iter().filter(|(kind, _)| kinds.contains(kind));
         let jobs: Jobs = jobs.map(|(kind, (job, _))| (*kind, job.clone())).collect();
@@ -155,8 +153,13 @@ impl Namespace {
 
     /// Returns whether it changed anything.
     fn reconcile(&mut self, acts: bool) -> bool {
-        let look = self.look();
         let before = self.world.status.clone();
+        let (plan, actions) = self.decide_and_act(acts);
+        before != self.world.status || plan.step != Step::Nothing || !actions.is_empty()
+    }
+
+    pub(in crate::plan::tests) fn decide_and_act(&mut self, acts: bool) -> (Plan, Vec<Action>) {
+        let look = self.look();
         let decision = self.world.decide_on(look.clone());
         self.world.act(&decision, if acts { 1.0 } else { 0.0 }, true);
         // The history would make every path a separate state.
@@ -174,7 +177,13 @@ impl Namespace {
             self.check_status(&look);
         }
         self.check_volumes();
-        before != self.world.status || decision.plan.step != Step::Nothing || !actions.is_empty()
+        let is_replaced =
+            Memory::of(&self.world.status).in_place_restore.and_then(|status| status.current.as_ref());
+        if is_replaced.is_some_and(|current| current.replaced.is_some()) && !look.seen.is_replacing_in_place()
+        {
+            self.forget_cluster();
+        }
+        (decision.plan, actions)
     }
 
     pub(in crate::plan::tests) fn is_ready(&self) -> bool {
@@ -282,7 +291,9 @@ impl Namespace {
                 Ok(format!(r#"{{"histories":{},"warnings":[]}}"#, json!(histories)))
             }
             _ if !has_data => Err(FailureReason::BackupNotFound),
-            "verify" => Ok(json!({ "revision": 90, "backup": { "history": HISTORY } }).to_string()),
+            "verify" => {
+                Ok(json!({ "revision": 90, "storeBytes": 1, "backup": { "history": HISTORY } }).to_string())
+            }
             _ if !self.world.quorate() => Err(FailureReason::ClusterUnavailable),
             _ => {
                 assert_ne!(self.data, Some(Data::Empty), "a cluster that has served is restored into");
@@ -353,15 +364,20 @@ impl Namespace {
         is_allowed
     }
 
+    /// Advances the jobs and the members by one step. Returns whether any has made progress.
+    pub(in crate::plan::tests) fn advance(&mut self) -> bool {
+        let before = self.jobs.clone();
+        let was_loaded = self.is_loaded;
+        before.keys().for_each(|kind| self.advance_job(*kind));
+        self.advance_members() || before != self.jobs || was_loaded != self.is_loaded
+    }
+
     /// Runs until nothing happens without the user or the clock.
     pub(in crate::plan::tests) fn rest(&mut self) {
         self.schedule.get_or_insert_default();
         for _ in 0..200 {
             let is_busy = self.reconcile(true);
-            let before = self.jobs.clone();
-            let was_loaded = self.is_loaded;
-            before.keys().for_each(|kind| self.advance_job(*kind));
-            if !self.advance_members() && !is_busy && before == self.jobs && was_loaded == self.is_loaded {
+            if !self.advance() && !is_busy {
                 return;
             }
         }
