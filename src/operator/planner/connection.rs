@@ -13,6 +13,7 @@ use kvorum_api::{
     DefaultTls, KvorumClusterSpec, PasswordSecretRef, ServiceBinding,
 };
 
+use crate::assess::assess;
 use crate::auth::{ROOT, declared_users, is_managed, user_secret_name};
 use crate::condition::Verdict;
 use crate::observed::Observed;
@@ -211,7 +212,8 @@ struct Items<'a> {
 impl Items<'_> {
     fn default_keys(&self) -> ConnectionKeys {
         let key = |name: &str, applies: bool| applies.then(|| name.to_owned());
-        let has_tls = is_in_use(self.observed) && self.observed.default_tls != Some(DefaultTls::Peers);
+        let has_tls = is_in_use(self.observed)
+            && assess(self.observed).protections().default_tls != Some(DefaultTls::Peers);
         ConnectionKeys {
             endpoints: key("endpoints", true),
             ca_certificate: key("ca.crt", has_tls),
@@ -234,7 +236,7 @@ impl Items<'_> {
     fn key_pair(&self, key: &'static str) -> Item {
         let cluster = &self.observed.cluster.name;
         let user = self.user.as_ref().filter(|user| user.authentication == AuthMethod::Certificate);
-        let can_issue = self.observed.spec.tls.as_ref().is_none_or(|tls| tls.secrets.is_none());
+        let can_issue = assess(self.observed).protections().tls().is_none_or(|tls| tls.secrets.is_none());
         let secret = match (user, self.entry.gateway) {
             (None, false) => client_secret_name(cluster),
             (Some(_), true) => {
@@ -254,7 +256,7 @@ impl Items<'_> {
     }
 
     fn signer(&self, key: &'static str) -> Item {
-        match self.observed.spec.tls.as_ref().is_some_and(|tls| tls.require_client_certificate) {
+        match assess(self.observed).protections().tls().is_some_and(|tls| tls.require_client_certificate) {
             true => self.tls_key(tenant_ca_secret_name(&self.observed.cluster.name), key),
             false => Err("needs spec.tls, with requireClientCertificate true"),
         }
@@ -324,9 +326,9 @@ mod tests {
 
     #[test]
     fn clients_get_no_certificate_by_default_if_only_peers_use_tls() {
-        let spec = json!({"tls": {}, "auth": {}, "connectionSecrets": [{"name": "s", "user": "root"}]});
-        let spec = crate::fixtures::spec(spec);
-        let observed = Observed { spec, default_tls: Some(DefaultTls::Peers), ..Observed::empty() };
+        let spec = json!({"auth": {}, "connectionSecrets": [{"name": "s", "user": "root"}]});
+        let last_status = crate::fixtures::status(json!({"defaultTls": "Peers"}));
+        let observed = Observed { spec: crate::fixtures::spec(spec), last_status, ..Observed::empty() };
         let layout = layout(&observed, &observed.spec.connection_secrets[0], &["http://a:1".into()]).unwrap();
         let keys: Vec<_> = layout.keys().collect();
         assert_eq!(keys, ["endpoints", "host", "password", "port", "provider", "type", "username"]);

@@ -3,9 +3,12 @@
 //! Some edits must reach the members in stages. For example, a lower quota waits until the data fits it, and a much
 //! shorter election timeout is approached through several rolling updates.
 
+use std::borrow::Cow;
+
 use kvorum_api::{KvorumClusterSpec, Retention};
 use kvorum_core::space::DEFAULT_QUOTA_BYTES;
 
+use crate::assess::assess;
 use crate::observed::{Identity, Observed};
 use crate::settings::Settings;
 use crate::{old_members, resize, timing};
@@ -22,7 +25,7 @@ pub struct EffectiveSpec {
     pub retention: Retention,
     /// The settings of a new Pod.
     pub settings: Settings,
-    /// The spec, with the image, timing and limits that apply now. Platforms build Pods from it.
+    /// The spec, with the image, timing, limits, source and TLS that apply now. Platforms build Pods from it.
     pub spec: KvorumClusterSpec,
     /// The size of a new PVC while a resize is not known to work.
     pub proven_size: Option<String>,
@@ -35,10 +38,13 @@ impl EffectiveSpec {
     pub fn of(observed: &Observed) -> Self {
         let Identity { name, namespace, uid } = &observed.cluster;
         let limits = resize::staged(observed);
+        let assessment = assess(observed);
         let spec = &KvorumClusterSpec {
             image: old_members::guard(observed).map_or_else(|| observed.spec.image.clone(), |old| old.image),
             timing: timing::staged(observed),
             audit_log: crate::feature::is_audit_log_active(observed),
+            bootstrap: assessment.bootstrap(),
+            tls: assessment.protections().tls().map(Cow::into_owned),
             ..limits.spec
         };
         EffectiveSpec {
@@ -46,7 +52,7 @@ impl EffectiveSpec {
             namespace: namespace.clone(),
             uid: uid.clone(),
             replicas: usize::try_from(spec.replicas).unwrap_or_default(),
-            paused: spec.paused,
+            paused: assessment.is_paused(),
             retention: spec.storage.retention.clone(),
             settings: Settings::of(spec)
                 .with_tls(crate::tls::staged(observed))

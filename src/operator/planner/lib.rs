@@ -1,7 +1,8 @@
 //! The operator's decisions, as pure functions without I/O, clocks or randomness.
 //!
-//! [`validate()`] checks the spec, and [`EffectiveSpec`] derives the part of it that applies now. [`plan()`] picks at
-//! most one [`Step`] from the [`Observed`] state, and [`report`] derives the status and events.
+//! [`validate()`] checks the spec, [`assess`] decides what the data is, and [`EffectiveSpec`] derives the part of the spec
+//! that applies now. [`plan()`] picks at most one [`Step`] from the [`Observed`] state, and [`report`] derives the status
+//! and events.
 
 pub mod names;
 mod condition;
@@ -11,6 +12,7 @@ pub mod helper;
 mod job;
 pub mod settings;
 pub mod observed;
+pub mod assess;
 mod feature;
 mod old_members;
 pub mod timing;
@@ -36,7 +38,6 @@ pub mod tenants;
 pub mod plan;
 pub mod import;
 pub mod in_place;
-pub mod retired;
 mod placement;
 pub mod space;
 pub mod report;
@@ -56,11 +57,6 @@ pub use report::Report;
 pub use settings::Settings;
 pub use step::{OwnedResources, Plan, StartOptions, Step};
 pub use validate::{Invalid, validate};
-
-/// Applies the views to what a platform has observed.
-pub fn prepare(observed: Observed) -> Observed {
-    protection::view(import::view(retired::view(in_place::view(observed))))
-}
 
 /// The explorations spend most of their time allocating.
 #[cfg(test)]

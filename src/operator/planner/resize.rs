@@ -2,16 +2,16 @@
 //!
 //! A resize is optional work, so it must never leave a replacement without a usable volume.
 
+use crate::assess::assess;
 use crate::limits::fit::{FITS_PERCENT, fits, quantity, smallest};
 use crate::limits::{self, Kind, Staged, UNKNOWN_USE, derived_quota, has_values_on_disk};
 use crate::observed::{Claim, Observed};
 use crate::validate::formats::quantity as bytes;
 
 fn claims(observed: &Observed) -> impl Iterator<Item = &Claim> {
-    let volumes = observed.volumes().map(|(_, volume)| volume).chain(observed.replaced_volumes.values());
     let in_use =
-        volumes.filter(|volume| volume.annotations.as_ref().is_some_and(|annotations| !annotations.retired));
-    in_use.filter_map(|volume| volume.claim.as_ref()).filter(|claim| claim.ever_bound)
+        assess(observed).volumes().filter(|found| !found.role.is_retired() && found.annotations().is_some());
+    in_use.filter_map(|found| found.volume.claim.as_ref()).filter(|claim| claim.ever_bound)
 }
 
 /// Returns the size of a new PVC if it is not the spec's. An automatic growth counts only as far as some volume has

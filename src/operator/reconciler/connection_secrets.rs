@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use kvorum_api::ConditionReason::{ConnectionSecretFailed, ConnectionSecretPending, ConsentMissing};
 use kvorum_api::{ConnectionSecret, ConnectionSecretStatus as Target};
+use kvorum_planner::assess::assess;
 use kvorum_planner::connection::{self, ACCEPT_FROM, ConnectionView, Layout, Part, Problem};
 use kvorum_planner::observed::Observed;
 
@@ -138,7 +139,7 @@ impl<P: Platform> ConnectionSync<'_, P> {
     async fn write(&self, target: &Target, data: SecretData, stored: Option<&Secret>) -> Result<(), Problem> {
         let is_unchanged = stored.is_some_and(|secret| secret.managed && secret.data == data);
         // An unchanged Secret in this namespace may still need a new owner.
-        if is_unchanged && (self.observed.spec.paused || target.namespace.is_some()) {
+        if is_unchanged && (assess(self.observed).is_paused() || target.namespace.is_some()) {
             return Ok(());
         }
         self.require_permission(target)?;
@@ -161,7 +162,7 @@ impl<P: Platform> ConnectionSync<'_, P> {
     }
 
     fn require_permission(&self, target: &Target) -> Result<(), Problem> {
-        if self.observed.spec.paused {
+        if assess(self.observed).is_paused() {
             return Err(pending("spec.paused to be false"));
         }
         self.leader_lease.require(format!("write Secret {}", target.name)).map_err(failed)

@@ -10,6 +10,7 @@ use jiff::Timestamp;
 use kvorum_api::{ImportFailure, ImportPhase, PromotionResult};
 use kvorum_client::{Error, describe_switch};
 use kvorum_core::transfer::migration::MigrationStatus;
+use kvorum_planner::assess::assess;
 use kvorum_planner::import::{Action, ImportView, JobKind, JobState, Jobs, Standby, StandbyPhase, job_kinds};
 use kvorum_planner::in_place;
 use kvorum_planner::observed::Observed;
@@ -183,7 +184,7 @@ async fn read_standby(members: &Members, observed: &Observed, view: &mut ImportV
     };
     view.standby = Some(Standby { phase, revision: status.revision });
     view.is_waiting = Phase::try_from(status.phase) == Ok(Phase::Waiting);
-    if observed.spec.bootstrap.imports_data() {
+    if assess(observed).origin().imports_data() {
         view.switch = status.switch.as_ref().map(|switch| describe_switch(switch, observed.now));
     }
     Ok(())

@@ -17,11 +17,11 @@ pub use kvorum_core::types::MANAGED_ROLE;
 pub use self::diff::{Change, diff};
 pub use self::status::obsolete_secrets;
 pub(crate) use self::status::{condition, rejection_message, status};
+use crate::assess::assess;
 use crate::feature::{AUTH_LEVEL, cluster_level};
 pub use crate::observed::auth::{AuthView, KeyRange, Login, Store, StoredUser};
 use crate::observed::{Member, Observed};
 use crate::protection::is_disabling_auth;
-pub use crate::settings::spec_needs_credentials;
 
 /// The name of the built-in user and of its role.
 pub const ROOT: &str = "root";
@@ -80,7 +80,7 @@ pub fn password_ref(cluster: &str, user: &AuthUser) -> PasswordSecretRef {
 
 /// Returns whether the credentials Secret must exist. It outlives the spec fields while any member uses it.
 pub fn uses_credentials(observed: &Observed) -> bool {
-    spec_needs_credentials(&observed.spec)
+    spec_needs_credentials(observed)
         || has_imported_data(observed)
         || is_managed(observed)
         || any_member_has_credentials(observed)
@@ -95,7 +95,13 @@ pub(crate) fn members_need_credentials(observed: &Observed) -> bool {
     observed.memory().auth.is_some()
         || is_disabling_auth(observed)
         || has_imported_data(observed)
-        || spec_needs_credentials(&observed.spec) && !awaits_secret
+        || spec_needs_credentials(observed) && !awaits_secret
+}
+
+/// Returns whether the cluster has auth, TLS or a source. Each needs the service credentials.
+fn spec_needs_credentials(observed: &Observed) -> bool {
+    let assessment = assess(observed);
+    observed.spec.auth.is_some() || assessment.protections().has_tls() || assessment.origin().imports_data()
 }
 
 /// Such data may have auth enabled, although the spec names neither auth nor a source.
@@ -127,7 +133,7 @@ pub fn may_be_back_on(observed: &Observed) -> bool {
 /// `spec.auth` requires that at once, except in a cluster that is serving clients without auth. Clients cannot log in
 /// before auth is enabled, so that cluster would be unavailable until every member has the operator's credential.
 pub fn is_required(observed: &Observed, stored: Option<bool>) -> bool {
-    if observed.spec.paused {
+    if assess(observed).is_paused() {
         return stored == Some(true);
     }
     let was_required = stored.unwrap_or_else(|| any_member_has_credentials(observed));
@@ -142,8 +148,8 @@ pub fn is_required(observed: &Observed, stored: Option<bool>) -> bool {
 /// until the auth store is synced. It is absent otherwise, because a new user must wait for the kubelet to update it.
 pub fn users_to_admit(observed: &Observed, was_listed: bool, is_synced: bool) -> Option<Vec<&str>> {
     // The users of a migration's source apply until it is finished.
-    let is_migrating =
-        observed.spec.bootstrap.migrate.is_some() && (observed.awaits_import() || observed.has_way_back());
+    let is_migrating = assess(observed).origin().migration().is_some()
+        && (observed.awaits_import() || observed.has_way_back());
     let spec = observed.spec.auth.as_ref().filter(|_| !is_migrating)?;
     let may_rewind = observed.awaits_import()
         || !observed.previous_volumes().is_empty()
@@ -161,9 +167,10 @@ pub(crate) fn is_locked_out(observed: &Observed) -> bool {
 /// Returns whether the operator may change the auth store now.
 pub fn may_sync(observed: &Observed) -> bool {
     // Without `spec.auth`, a sync turns authentication off.
-    let is_stated = observed.spec.auth.is_some() || observed.spec.disable.contains(&Protection::Auth);
+    let is_stated =
+        observed.spec.auth.is_some() || assess(observed).protections().disabled.contains(&Protection::Auth);
     observed.auth.enabled.is_some_and(|is_enabled| is_stated || !is_enabled)
-        && !observed.spec.paused
+        && !assess(observed).is_paused()
         && !observed.deleting
         && blocker(observed).is_none()
 }
@@ -178,7 +185,7 @@ pub fn needs_polling(observed: &Observed) -> bool {
     };
     is_pending
         && observed.auth.credential_error.is_none()
-        && !observed.spec.paused
+        && !assess(observed).is_paused()
         && !observed.awaits_import()
         && !observed.has_way_back()
         && levels.all(|levels| levels.allowed >= AUTH_LEVEL)

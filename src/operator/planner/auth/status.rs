@@ -11,6 +11,7 @@ use super::{
     Login, ROOT, Store, blocker, credentials_secret_name, declared_users, diff, is_managed, may_sync,
     password_ref, root_user, spec_needs_credentials, user_secret_name,
 };
+use crate::assess::assess;
 use crate::condition::Verdict;
 use crate::observed::{Member, Observed};
 
@@ -60,7 +61,7 @@ pub(crate) fn status(observed: &Observed) -> Option<AuthStatus> {
 
 fn secret_name(observed: &Observed, user: &AuthUser) -> Option<String> {
     let cluster = &observed.cluster.name;
-    let is_issued = observed.spec.tls.as_ref().is_some_and(|tls| tls.secrets.is_none());
+    let is_issued = assess(observed).protections().tls().is_some_and(|tls| tls.secrets.is_none());
     match user.authentication {
         AuthMethod::Password => Some(password_ref(cluster, user).name),
         AuthMethod::Certificate => {
@@ -123,7 +124,7 @@ fn exposure(observed: &Observed) -> &'static str {
 
 fn progress(observed: &Observed) -> Verdict {
     let pending = |work: &str| {
-        let until = if observed.spec.paused { " until spec.paused is false" } else { "" };
+        let until = if assess(observed).is_paused() { " until spec.paused is false" } else { "" };
         Verdict::new(False, AuthPending, format!("waiting to {work}{until}"))
     };
     let Some(spec) = &observed.spec.auth else { return pending("disable authentication") };
@@ -150,7 +151,8 @@ fn enforced(observed: &Observed, store: &Store) -> Verdict {
         _ => "",
     };
     let note = format!("{note}{}", unmanaged_users(observed, store));
-    let has_certificate_logins = observed.spec.tls.as_ref().is_some_and(|tls| tls.require_client_certificate);
+    let has_certificate_logins =
+        assess(observed).protections().tls().is_some_and(|tls| tls.require_client_certificate);
     let shared_name = observed.tls.client_common_name.as_ref().filter(|_| has_certificate_logins);
     if let Some(user) = shared_name.filter(|name| store.users.contains_key(*name)) {
         let message = format!(
@@ -159,12 +161,12 @@ fn enforced(observed: &Observed, store: &Store) -> Verdict {
         );
         return Verdict::new(True, SharedCertificateIsUser, message);
     }
-    if observed.default_tls == Some(kvorum_api::DefaultTls::Peers) {
+    if assess(observed).protections().default_tls == Some(kvorum_api::DefaultTls::Peers) {
         let message =
             format!("authentication is enforced; clients connect without TLS unless you set spec.tls{note}");
         return Verdict::new(True, AuthEnforced, message);
     }
-    if observed.spec.tls.is_some() {
+    if assess(observed).protections().has_tls() {
         return Verdict::new(True, AuthEnforced, format!("authentication is enforced{note}"));
     }
     let message = format!(
@@ -201,7 +203,7 @@ pub(crate) fn rejection_message(observed: &Observed) -> String {
              lasts more than two minutes, restart these members one at a time"
         );
     }
-    let first = if spec_needs_credentials(&observed.spec) {
+    let first = if spec_needs_credentials(observed) {
         ""
     } else {
         "set spec.auth, remove auth from spec.disable if it is listed, and "

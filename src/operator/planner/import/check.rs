@@ -18,6 +18,7 @@ use super::kubectl::annotate;
 use super::point::fixed_point;
 use super::stores::offered_history;
 use super::supervise::{describe_source, retry, wait};
+use crate::assess::assess;
 use crate::backup::whole_seconds;
 use crate::condition::bounded;
 use crate::helper::{HelperReason, JobState, short_hash};
@@ -55,7 +56,7 @@ fn has_begun(observed: &Observed, kind: JobKind) -> bool {
 }
 
 fn advance(observed: &Observed, schedules: &[Schedule], decision: &mut Decision) -> bool {
-    let bootstrap = &observed.spec.bootstrap;
+    let bootstrap = assess(observed).bootstrap();
     let others: Vec<_> = schedules.iter().filter(|schedule| !restores_latest(observed, schedule)).collect();
     let previous = decision.status.import.check.take();
     if others.is_empty() {
@@ -84,9 +85,9 @@ fn advance(observed: &Observed, schedules: &[Schedule], decision: &mut Decision)
 
 /// Returns whether the source is the schedule's latest point, or the history that the status has offered instead.
 fn restores_latest(observed: &Observed, schedule: &Schedule) -> bool {
-    observed.spec.bootstrap.restore.as_ref().is_some_and(|restore| {
+    assess(observed).origin().restore().is_some_and(|restore| {
         restore.schedule.as_ref().is_some_and(|source| source.name == schedule.name)
-            && fixed_point(restore).is_none()
+            && fixed_point(&restore).is_none()
             && (restore.history.is_none()
                 || restore.history.as_deref() == offered_history(observed, schedule))
     })
@@ -94,7 +95,7 @@ fn restores_latest(observed: &Observed, schedule: &Schedule) -> bool {
 
 /// Returns the source that restores a schedule's latest point.
 fn latest(schedule: &Schedule, observed: &Observed) -> RestoreBootstrap {
-    let bump = observed.spec.bootstrap.restore.clone().unwrap_or_default().bump_revision;
+    let bump = assess(observed).bootstrap().restore.unwrap_or_default().bump_revision;
     let schedule = Some(SourceReference { name: schedule.name.clone() });
     RestoreBootstrap { schedule, bump_revision: bump, ..RestoreBootstrap::default() }
 }
@@ -107,7 +108,7 @@ fn next_survey(observed: &Observed, schedules: &[&Schedule], check: &SourceCheck
             (source.clone(), source.schedule)
         }
         None if check.points.len() == schedules.len() && check.points.iter().any(has_data) => {
-            (observed.spec.bootstrap.restore.clone().filter(|restore| restore.snapshot.is_none())?, None)
+            (assess(observed).bootstrap().restore.filter(|restore| restore.snapshot.is_none())?, None)
         }
         None => return None,
     };
@@ -199,7 +200,7 @@ fn is_confirmed(observed: &Observed, key: &str, doubt: &str, decision: &mut Deci
     let (token, reason) = (token.unwrap_or_default(), ConditionReason::NewerBackupExists);
     let message = bounded(format!(
         "{doubt:.550}; to import {:.120} anyway, {}",
-        describe_source(&observed.spec.bootstrap),
+        describe_source(&assess(observed).bootstrap()),
         annotate(observed, CONFIRM, &token)
     ));
     decision.set(ImportPhase::Pending, reason, &message);

@@ -6,6 +6,7 @@ use kvorum_core::transfer::check::Hazard;
 use serde::Deserialize;
 use serde_json::json;
 
+use crate::assess::assess;
 use crate::helper::short_hash;
 use crate::observed::Observed;
 use crate::observed::import::JobKind;
@@ -44,7 +45,8 @@ pub(crate) struct VerifiedBackup {
 
 /// Returns the job that loads the data. `imported_from` lists the endpoints that a migration has used so far.
 pub(super) fn transfer(observed: &Observed, imported_from: &[String]) -> Option<JobRequest> {
-    let (spec, bootstrap) = (&observed.spec, &observed.spec.bootstrap);
+    let spec = &observed.spec;
+    let bootstrap = assess(observed).bootstrap();
     let (kind, source, args) = if let Some(restore) = &bootstrap.restore {
         (JobKind::Restore, json!(restore), restore_args(observed, restore))
     } else {

@@ -5,6 +5,7 @@ use kvorum_api::{
 };
 
 use super::command::JobRequest;
+use crate::assess::assess;
 use crate::observed::Observed;
 use crate::observed::import::JobKind;
 
@@ -53,7 +54,7 @@ pub(super) fn is_stopped(observed: &Observed) -> Option<&'static str> {
 /// Returns why no job may start now.
 pub(super) fn blocker(observed: &Observed) -> Option<&'static str> {
     let blockers = [
-        (observed.spec.paused, "spec.paused is set"),
+        (assess(observed).is_paused(), "spec.paused is set"),
         (observed.list().is_none(), "the members have no quorum"),
         (
             observed.client_endpoint_ready == Some(false) && observed.job_members().is_empty(),

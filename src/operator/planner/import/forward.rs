@@ -3,12 +3,13 @@
 use kvorum_api::{ConditionReason, ImportPhase, SwitchMode};
 
 use super::{Action, Decision, JobKind, StandbyPhase, blocker, command, job_failure};
+use crate::assess::assess;
 use crate::job::policy::FORWARD;
 use crate::job::{Request, Run, Supervised};
 use crate::observed::Observed;
 
 pub(super) fn decide(observed: &Observed, decision: &mut Decision) {
-    let Some(migrate) = &observed.spec.bootstrap.migrate else { return };
+    let Some(migrate) = assess(observed).origin().migration() else { return };
     let is_following = decision.status.import.phase == ImportPhase::Following;
     if is_following && observed.is_forwarding() {
         let message = if decision.status.switch.as_ref().is_some_and(|switch| switch.returned) {

@@ -24,13 +24,12 @@ mod supervise;
 mod switch;
 #[cfg(test)]
 mod tests;
-mod view;
 
 use jiff::SignedDuration;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kvorum_api::{
-    Bootstrap, ConditionReason, ConditionType, ImportPhase, ImportStatus, MigrateBootstrap, MigrationAction,
-    MigrationStatus, MigrationStep, PendingConfirmation,
+    ConditionReason, ConditionType, ImportPhase, ImportStatus, MigrateBootstrap, MigrationAction,
+    MigrationStatus, MigrationStep, PendingConfirmation, RestoreBootstrap,
 };
 use kvorum_core::transfer::RestoreResult;
 use kvorum_core::transfer::migration::MigrationPhase;
@@ -41,7 +40,7 @@ pub use self::decision::{Action, Decision};
 use self::decision::{blocker, is_stopped};
 use self::stores::Clearance;
 pub use self::supervise::{failure, job_failure, transfer_reason};
-pub use self::view::view;
+use crate::assess::{Origin, assess};
 use crate::backup::whole_seconds;
 use crate::condition::bounded;
 pub use crate::helper::{Job, JobState};
@@ -58,14 +57,14 @@ const RESULT_WAIT: SignedDuration = SignedDuration::from_secs(15);
 impl Observed {
     /// Returns whether the members may still refuse writes because a restore or migration is incomplete.
     pub fn awaits_import(&self) -> bool {
-        self.spec.bootstrap.imports_data()
+        assess(self).origin().imports_data()
             && !matches!(standby_phase(self), Some(StandbyPhase::Promoted | StandbyPhase::OwnData))
     }
 
     /// Returns whether the members may be in standby. Without a source or a record, that is only known once they serve.
     pub fn may_be_standby(&self) -> bool {
         let has_served = self.memory().conditions.if_true(ConditionType::Available).is_some();
-        self.spec.bootstrap.imports_data() || !has_served || self.recorded_restore().is_pending
+        assess(self).origin().imports_data() || !has_served || self.recorded_restore().is_pending
     }
 
     /// Returns whether the bootstrap grants may be issued next. A schedule that was created a moment ago counts then.
@@ -73,23 +72,28 @@ impl Observed {
         self.cluster_id().is_none() && !self.has_granted()
     }
 
-    /// Returns whether the cluster may have yet to get its data, so that its schedules matter. It needs no [`view()`].
+    /// Returns whether the cluster may have yet to get its data, so that its schedules matter.
     pub fn may_lack_data(&self) -> bool {
         let is_optional = self.spec.bootstrap.restore.as_ref().is_some_and(|restore| restore.if_available);
         self.cluster_id().is_none()
             || self.recorded_restore().is_pending
             || self.is_discarding()
             || (is_optional && !self.has_had_quorum())
-            || (self.awaits_import() && !view::is_ignored(self))
+            || self.awaits_import()
     }
 
     /// Returns whether a job of a restore, or of the check of the stores, may have to start or stop.
     pub fn may_need_jobs(&self) -> bool {
         let has_stores =
-            self.ignored_restore.is_some() || self.schedules.as_ref().is_ok_and(|all| !all.is_empty());
+            self.ignored_restore().is_some() || self.schedules.as_ref().is_ok_and(|all| !all.is_empty());
         self.store_check().is_some()
             || self.recorded_restore().is_pending
             || (has_stores && stores::purpose(self).is_some())
+    }
+
+    /// Returns `spec.bootstrap.restore` while it has no effect.
+    fn ignored_restore(&self) -> Option<&RestoreBootstrap> {
+        self.spec.bootstrap.restore.as_ref().filter(|_| assess(self).origin() == Origin::Volumes)
     }
 
     /// Returns the job of this kind, if the jobs were read.
@@ -100,7 +104,7 @@ impl Observed {
     /// Returns the last status of an import whose source was removed from the spec afterwards. The API server then
     /// accepts that source again, and the members keep their credentials, because imported data may enable auth.
     pub(crate) fn retired_import(&self) -> Option<MigrationStatus> {
-        let is_retired = !self.spec.bootstrap.imports_data() && !self.was_restored_in_place();
+        let is_retired = !assess(self).origin().imports_data() && !self.was_restored_in_place();
         if !is_retired {
             return None;
         }
@@ -116,7 +120,7 @@ impl Observed {
     }
 
     fn is_migrated(&self) -> bool {
-        self.spec.bootstrap.migrate.is_some() && standby_phase(self) == Some(StandbyPhase::Promoted)
+        assess(self).origin().migration().is_some() && standby_phase(self) == Some(StandbyPhase::Promoted)
     }
 
     /// Returns whether healthy members can fail their readiness probe because of the source.
@@ -131,18 +135,18 @@ impl Observed {
         let checks = |step: &MigrationStep| step.action == MigrationAction::Check;
         let is_asked =
             |migrate: &MigrateBootstrap| migrate.forward || migrate.step.as_ref().is_some_and(checks);
-        let forwards = self.spec.bootstrap.migrate.as_ref().is_some_and(is_asked) || self.may_be_unready();
+        let forwards = assess(self).origin().migration().is_some_and(is_asked) || self.may_be_unready();
         if forwards { self.memory().members.voter_names().collect() } else { Default::default() }
     }
 }
 
 /// Returns the jobs that the cluster can have.
 pub fn job_kinds(observed: &Observed) -> Vec<JobKind> {
-    let Bootstrap { restore, migrate, .. } = &observed.spec.bootstrap;
+    let origin = assess(observed).origin();
     let in_place = observed.memory().in_place_restore;
     // The status remembers a source that was removed from the spec while it still had a job.
-    let restores = restore.is_some() || observed.memory().restore.is_some() || observed.may_need_jobs();
-    let migrates = migrate.is_some() || observed.memory().migration.is_some();
+    let restores = origin.is_restore() || observed.memory().restore.is_some() || observed.may_need_jobs();
+    let migrates = origin.migration().is_some() || observed.memory().migration.is_some();
     let exists = |kind: &JobKind| match kind {
         JobKind::Restore => restores,
         JobKind::Follow | JobKind::Promote | JobKind::Forward => migrates,
@@ -161,9 +165,10 @@ pub(crate) fn remove_jobs(observed: &Observed) -> Vec<Action> {
 
 /// Returns `None` if the cluster imports no data.
 pub fn decide(observed: &Observed) -> Option<Decision> {
-    let kind = match &observed.spec.bootstrap {
-        Bootstrap { restore: Some(_), .. } => JobKind::Restore,
-        bootstrap => bootstrap.migrate.as_ref().map(|_| JobKind::Follow)?,
+    let kind = match assess(observed).origin() {
+        Origin::Volumes => return None,
+        Origin::Restore(_) | Origin::InPlace(_) => JobKind::Restore,
+        Origin::Migrate(_) => JobKind::Follow,
     };
     let mut decision = Decision {
         status: previous_status(observed),
@@ -211,7 +216,7 @@ pub fn decide(observed: &Observed) -> Option<Decision> {
     if !observed.awaits_import() && !has_switched || is_stopped(observed).is_some() {
         decision.actions = remove_jobs(observed);
     }
-    if observed.spec.paused && !observed.deleting {
+    if assess(observed).is_paused() && !observed.deleting {
         decision.actions.clear();
     }
     Some(decision)
@@ -265,7 +270,7 @@ fn record_progress(observed: &Observed, status: &mut MigrationStatus) {
     if let Some(standby) = &observed.import.standby {
         revision = match standby.phase {
             StandbyPhase::Promoted => Some(standby.revision),
-            StandbyPhase::Following if observed.spec.bootstrap.migrate.is_some() => {
+            StandbyPhase::Following if assess(observed).origin().migration().is_some() => {
                 Some(follower.map_or(standby.revision, |follower| follower.revision))
             }
             _ => None,
@@ -338,9 +343,9 @@ fn complete(observed: &Observed, decision: &mut Decision) {
 }
 
 fn keep_own_data(observed: &Observed, decision: &mut Decision) {
-    let keep = match observed.spec.bootstrap.restore {
-        Some(_) => point::keep_data(observed),
-        None => "remove spec.bootstrap.migrate".to_owned(),
+    let keep = match assess(observed).origin().is_restore() {
+        true => point::keep_data(observed),
+        false => "remove spec.bootstrap.migrate".to_owned(),
     };
     let message = format!(
         "nothing was imported, because the cluster adopted the volumes of an earlier cluster with this name and \

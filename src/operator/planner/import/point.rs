@@ -13,6 +13,7 @@ use kvorum_api::{ImportPhase, KvorumClusterSpec, KvorumClusterStatus, RestoreBoo
 use serde_json::json;
 
 use super::kubectl::{annotate, or_patch, or_run};
+use crate::assess::{Origin, assess};
 use crate::condition::bounded;
 use crate::names::CONFIRM_EMPTY;
 use crate::observed::Observed;
@@ -60,9 +61,13 @@ fn describe(point: &str) -> String {
 
 /// Says why the volumes of a previous resource must not start. Returns `None` if they may.
 pub(crate) fn describe_conflict(observed: &Observed) -> Option<String> {
-    let restore = observed.spec.bootstrap.restore.as_ref().filter(|_| !observed.deleting)?;
+    let assessment = assess(observed);
+    let Origin::Restore(restore) = assessment.origin() else { return None };
+    if observed.deleting {
+        return None;
+    }
     let volumes = observed.previous_volumes();
-    let mut in_use = volumes.iter().filter(|(_, volume)| observed.is_in_use(volume));
+    let mut in_use = volumes.iter().filter(|(name, _)| assessment.is_in_use(name));
     let recorded = in_use.find_map(|(_, volume)| volume.restore.restored_point())?;
     demands_other(restore, recorded).then(|| {
         format!(
@@ -95,11 +100,10 @@ pub(crate) fn describe_edit(observed: &Observed) -> Option<(String, String)> {
     if !observed.owns_data() || observed.current_restore().is_some() {
         return None;
     }
-    let (restore, is_other) = match (&observed.spec.bootstrap.restore, observed.ignored_restore.as_deref()) {
-        (Some(restore), _) => {
-            (restore, demands_other(restore, observed.recorded_restore().restored_point()?))
-        }
-        (None, ignored) => (ignored?, demands_other(ignored?, LATEST)),
+    let restore = observed.spec.bootstrap.restore.as_ref()?;
+    let is_other = match assess(observed).origin() {
+        Origin::Restore(_) => demands_other(restore, observed.recorded_restore().restored_point()?),
+        _ => demands_other(restore, LATEST),
     };
     is_other.then(|| {
         let why = format!(

@@ -12,6 +12,7 @@ use kvorum_core::transfer::check::{Finding, Report};
 use kvorum_core::transfer::migration::MigrationStatus as FollowerStatus;
 
 use super::{Action, Decision, Job, JobKind, StandbyPhase, blocker, command, job_failure};
+use crate::assess::assess;
 use crate::condition::bounded;
 use crate::helper::HelperReason;
 use crate::job::confirm::Offer;
@@ -41,7 +42,7 @@ fn running_message(action: MigrationAction) -> &'static str {
 }
 
 pub(super) fn decide(observed: &Observed, decision: &mut Decision) {
-    let Some(migrate) = &observed.spec.bootstrap.migrate else { return };
+    let Some(migrate) = assess(observed).origin().migration() else { return };
     match observed.import.jobs.as_ref().map(|jobs| jobs.get(&JobKind::Promote)) {
         Some(Some(job)) => track_job(observed, migrate, job, decision),
         Some(None) if is_running(&decision.status) => record_missing_job(observed, &mut decision.status),

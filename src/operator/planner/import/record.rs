@@ -6,33 +6,32 @@
 use super::command::transfer;
 use super::point::point_of;
 use crate::arguments::names;
+use crate::assess::{Origin, assess};
 use crate::observed::import::{JobKind, StandbyPhase};
 use crate::observed::{Member, Observed, RestoreRecord};
 
 /// Returns the record of an initial member's volume.
 pub(crate) fn for_new_cluster(observed: &Observed) -> RestoreRecord {
-    match &observed.spec.bootstrap.restore {
-        None => RestoreRecord::default(),
-        Some(_) if observed.is_replacing_in_place() => {
-            RestoreRecord { is_pending: true, ..observed.recorded_restore() }
-        }
-        Some(restore) => RestoreRecord { point: Some(point_of(restore)), is_pending: true },
+    match assess(observed).origin() {
+        Origin::Volumes | Origin::Migrate(_) => RestoreRecord::default(),
+        Origin::InPlace(_) => RestoreRecord { is_pending: true, ..observed.recorded_restore() },
+        Origin::Restore(restore) => RestoreRecord { point: Some(point_of(restore)), is_pending: true },
     }
 }
 
 /// Returns the record of the volumes of a cluster that has a quorum.
 pub(crate) fn for_members(observed: &Observed) -> RestoreRecord {
     let recorded = observed.recorded_restore();
-    let bootstrap = &observed.spec.bootstrap;
+    let origin = assess(observed).origin();
     match observed.import.standby.as_ref().map(|standby| standby.phase) {
         None => recorded,
         Some(StandbyPhase::Promoted) => RestoreRecord { is_pending: false, ..recorded },
         Some(StandbyPhase::OwnData) => RestoreRecord::default(),
-        Some(_) if bootstrap.migrate.is_some() => RestoreRecord::default(),
-        Some(_) if bootstrap.restore.is_some() && may_restore_old_source(observed) => {
+        Some(_) if origin.migration().is_some() => RestoreRecord::default(),
+        Some(_) if origin.is_restore() && may_restore_old_source(observed) => {
             RestoreRecord { is_pending: true, ..recorded }
         }
-        Some(_) if bootstrap.restore.is_some() => for_new_cluster(observed),
+        Some(_) if origin.is_restore() => for_new_cluster(observed),
         Some(_) if is_unused_standby(observed) => RestoreRecord { is_pending: true, ..recorded },
         Some(_) => RestoreRecord::default(),
     }
@@ -53,7 +52,7 @@ pub(super) fn is_unused_standby(observed: &Observed) -> bool {
         && observed.recorded_restore().is_pending;
     // With this flag, the user imports the data with kvorumctl.
     (observed.import.is_waiting || is_interrupted)
-        && !observed.spec.bootstrap.imports_data()
+        && !assess(observed).origin().imports_data()
         && !names(&observed.spec, &["kvorum-standby"])
 }
 
@@ -65,7 +64,7 @@ pub(crate) fn is_abandoned_standby(observed: &Observed) -> bool {
             && member.state.value().is_some_and(|state| state.is_standby)
     };
     observed.members.values().any(is_standby_leader)
-        && !observed.spec.bootstrap.imports_data()
+        && !assess(observed).origin().imports_data()
         && !names(&observed.spec, &["kvorum-standby"])
         && !for_members(observed).is_pending
 }

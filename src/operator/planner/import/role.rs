@@ -6,7 +6,7 @@
 //! own if one of its own histories has replaced theirs. In a restore in place, they also are if they have the ID of the
 //! cluster that it replaces, unless that is a copy.
 
-use kvorum_api::{KvorumClusterSpec, RestoreRole};
+use kvorum_api::RestoreRole;
 
 use crate::observed::Observed;
 
@@ -15,10 +15,10 @@ pub fn owner(namespace: &str, cluster: &str) -> String {
     format!("{namespace}/{cluster}")
 }
 
-/// Returns the owner and the cluster ID whose backups a restore replaces. `spec` is the one that the user wrote.
-pub fn succeeded(observed: &Observed, spec: &KvorumClusterSpec) -> Option<String> {
+/// Returns the owner and the cluster ID whose backups a restore replaces.
+pub fn succeeded(observed: &Observed) -> Option<String> {
     // A copy in another Kubernetes cluster can have the namespace and name of its original.
-    if spec.bootstrap.restore.as_ref().is_some_and(|first| first.role == Some(RestoreRole::Copy)) {
+    if observed.spec.bootstrap.restore.as_ref().is_some_and(|first| first.role == Some(RestoreRole::Copy)) {
         return None;
     }
     let mut identities = vec![owner(&observed.cluster.namespace, &observed.cluster.name)];

@@ -8,6 +8,7 @@ use kvorum_core::transfer::migration::MigrationPhase;
 use super::accept;
 use super::command::{self, JobRequest};
 use super::decision::{Action, Decision, blocker};
+use crate::assess::assess;
 use crate::condition::bounded;
 use crate::helper::{Failure, HelperReason};
 use crate::job::policy::TRANSFER;
@@ -23,7 +24,7 @@ pub(super) fn supervise(observed: &Observed, kind: JobKind, decision: &mut Decis
     let (name, job) = (kind.name(&observed.cluster.name), observed.job(kind));
     if let Some(job) = job {
         decision.status.import.start_time.get_or_insert(Time(job.since));
-        decision.status.import.source.get_or_insert_with(|| describe_source(&observed.spec.bootstrap));
+        decision.status.import.source.get_or_insert_with(|| describe_source(&assess(observed).bootstrap()));
     }
     match retry(observed, &request, decision) {
         Run::Absent => start(observed, request, decision),
@@ -81,7 +82,7 @@ fn start(observed: &Observed, request: JobRequest, decision: &mut Decision) {
         record_endpoints(observed, decision);
     }
     decision.status.import.start_time.get_or_insert(Time(observed.now));
-    decision.status.import.source = Some(describe_source(&observed.spec.bootstrap));
+    decision.status.import.source = Some(describe_source(&assess(observed).bootstrap()));
     decision.actions.push(Action::Start(request));
 }
 
@@ -98,7 +99,7 @@ fn follow(observed: &Observed, decision: &mut Decision) {
     } else if matches!(follower.phase, MigrationPhase::Following | MigrationPhase::Promoted) {
         (decision.status.import.retries, decision.status.import.last_failure) = (0, None);
         record_endpoints(observed, decision);
-        let first = match &observed.spec.bootstrap.migrate {
+        let first = match assess(observed).origin().migration() {
             Some(migrate) if migrate.locks_source() => "to lock the source and promote,",
             Some(migrate) if migrate.decides_source() => "stop the source's writers, then",
             _ => {
@@ -131,7 +132,7 @@ pub(super) fn describe_source(bootstrap: &Bootstrap) -> String {
 }
 
 fn record_endpoints(observed: &Observed, decision: &mut Decision) {
-    if let Some(migrate) = &observed.spec.bootstrap.migrate {
+    if let Some(migrate) = assess(observed).origin().migration() {
         decision.status.source_endpoints.clone_from(&migrate.endpoints);
     }
 }

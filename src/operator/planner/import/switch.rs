@@ -6,6 +6,7 @@ use kvorum_api::{ConditionReason, ConditionStatus, SwitchMode, SwitchStatus};
 
 use super::supervise::supervise;
 use super::{Action, Decision, JobKind, JobState, previous_status};
+use crate::assess::assess;
 use crate::backup::whole_seconds;
 use crate::condition::bounded;
 use crate::observed::Observed;
@@ -40,7 +41,7 @@ pub(super) fn needs_lock(switch: &SwitchStatus) -> bool {
 
 /// Returns the members' state. If they do not respond, it is the last one, without the figures that expire.
 pub(super) fn status(observed: &Observed) -> Option<SwitchStatus> {
-    observed.spec.bootstrap.migrate.as_ref()?;
+    assess(observed).origin().migration()?;
     if observed.import.standby.is_none() {
         let last = previous_status(observed).switch?;
         return Some(SwitchStatus {

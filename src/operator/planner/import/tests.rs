@@ -288,9 +288,9 @@ fn only_spec_auth_lets_a_restore_go_on_without_the_newest_rules() {
 fn a_new_cluster_succeeds_its_namespace_and_name_unless_it_is_a_copy() {
     let observed = &mut restoring(StandbyPhase::Empty);
     let own = format!("{}/{}", observed.cluster.namespace, observed.cluster.name);
-    assert_eq!(super::role::succeeded(observed, &observed.spec), Some(own));
+    assert_eq!(super::role::succeeded(observed), Some(own));
     observed.spec.bootstrap.restore.as_mut().unwrap().role = Some(kvorum_api::RestoreRole::Copy);
-    assert_eq!(super::role::succeeded(observed, &observed.spec), None);
+    assert_eq!(super::role::succeeded(observed), None);
 }
 
 #[test]

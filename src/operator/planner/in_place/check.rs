@@ -4,6 +4,7 @@ use kvorum_api::{ConditionReason, Phase};
 use kvorum_core::feature::FeatureLevel;
 
 use crate::arguments::names;
+use crate::assess::assess;
 use crate::feature::{cluster_level, requested_level};
 use crate::import::{self, Admission, JobKind, Verification, accept};
 use crate::observed::Observed;
@@ -21,7 +22,7 @@ pub(super) fn blocker(observed: &Observed) -> Option<String> {
     let is_halted = observed.memory().phase == Some(Phase::Halted) && observed.list().is_some();
     let lowers = observed.spec.recovery.restore.as_ref().is_some_and(|request| request.lower_revisions);
     let blockers = [
-        (observed.spec.paused, "spec.paused is true; set it to false"),
+        (assess(observed).is_paused(), "spec.paused is true; set it to false"),
         (observed.spec.hibernate, "spec.hibernate is true; set it to false"),
         (
             observed.memory().cluster_id.is_none(),
@@ -83,7 +84,7 @@ pub(super) fn reword(observed: &Observed, message: &str) -> String {
 /// Returns a message if the load has refused such a risk. The archiver runs until the old members stop, so a change of
 /// users can reach the store after the verification.
 pub(super) fn late_question(observed: &Observed) -> Option<String> {
-    if observed.spec.paused || observed.is_restore_withdrawn() {
+    if assess(observed).is_paused() || observed.is_restore_withdrawn() {
         return None;
     }
     let load = import::decide(observed)?;

@@ -7,7 +7,7 @@
 //! | Restoring | Stay stopped | New members have imported the backup | Reverting, unless the import is complete |
 //! | Reverting | Stay stopped | The new Pods and PVCs are gone | |
 //!
-//! The new members bootstrap as if the spec had `bootstrap.restore`; `view` arranges that. The old PVCs are not
+//! The new members bootstrap as if the spec had `bootstrap.restore`; see [`Origin::InPlace`]. The old PVCs are not
 //! changed until the restore has succeeded, and are quarantined then.
 //!
 //! The operator withdraws the request by itself, and records why in `failure`, in two cases: the old members had a quorum
@@ -16,9 +16,9 @@
 //! A phase is published before the operator acts on it. The confirmation is a token from `job::confirm`.
 
 mod check;
+mod source;
 #[cfg(test)]
 mod tests;
-mod view;
 
 use jiff::SignedDuration;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -29,7 +29,8 @@ use kvorum_api::{
 use serde_json::json;
 
 use self::check::blocker;
-pub use self::view::{job_source, view};
+pub use self::source::job_source;
+use crate::assess::{Origin, assess};
 use crate::condition::bounded;
 use crate::helper::short_hash;
 use crate::import::{self, Action, JobKind, JobRequest, Jobs, StandbyPhase, Verification};
@@ -81,7 +82,7 @@ pub fn decide(observed: &Observed) -> Decision {
 /// Returns the job that verifies the restore in progress, until that phase ends.
 pub fn verification(observed: &Observed) -> Option<JobRequest> {
     let current = observed.current_restore().filter(|current| current.phase == InPlacePhase::Verifying)?;
-    Some(import::verify(&view::source(observed.restore_request()?), &current.confirmation))
+    Some(import::verify(&Origin::source_of(observed.restore_request()?), &current.confirmation))
 }
 
 /// Returns whether `confirmation` was offered for this source and target.
@@ -175,14 +176,14 @@ fn advance(observed: &Observed, current: &CurrentRestore, actions: &mut Vec<Acti
         InPlacePhase::Restoring if observed.list().is_some() => {
             Next::Continue(CurrentRestore { revert_time: None, ..current })
         }
-        InPlacePhase::Restoring if is_late && !observed.spec.paused && has_never_served(observed) => {
+        InPlacePhase::Restoring if is_late && !assess(observed).is_paused() && has_never_served(observed) => {
             let wait = observed.memory().operation.and_then(|operation| operation.waiting_on.as_ref());
             let cause = wait.map(|event| format!(", and waited for {event}")).unwrap_or_default();
             let failure = Some(bounded(format!("the new members did not start in time{cause}")));
             Next::Continue(CurrentRestore { phase: InPlacePhase::Reverting, failure, ..current })
         }
         InPlacePhase::Reverting
-            if !observed.has_pods() && observed.volumes().all(|(_, volume)| view::is_retired(volume)) =>
+            if !observed.has_pods() && assess(observed).volumes().all(|found| !found.role.is_active()) =>
         {
             current.failure.map_or_else(canceled, |cause| Next::End(InPlaceResult::Refused, cause))
         }
@@ -268,7 +269,8 @@ fn has_never_served(observed: &Observed) -> bool {
     let has_started = observed.memory().restore.is_some_and(|import| import.start_time.is_some());
     let is_standby =
         observed.import.standby.as_ref().is_some_and(|standby| standby.phase != StandbyPhase::Promoted);
-    let is_lost = observed.volumes().all(|(_, volume)| view::is_retired(volume) || observed.is_gone(volume));
+    let is_lost =
+        assess(observed).volumes().all(|found| !found.role.is_active() || observed.is_gone(found.volume));
     has_no_jobs(observed) && (!has_started || is_standby || is_lost)
 }
 

@@ -14,7 +14,6 @@ use crate::report::{Outcome as Planned, Transfers, report_with_transfers};
 use crate::step::Step;
 use kvorum_core::types::ClusterId;
 
-/// The platform's state, before [`view`].
 struct Cluster(Observed);
 
 impl Cluster {
@@ -82,7 +81,7 @@ impl Cluster {
 
     /// Publishes the status, performs the jobs' actions and returns the step.
     fn reconcile(&mut self) -> Step {
-        let observed = view(self.0.clone());
+        let observed = self.0.clone();
         let effective = EffectiveSpec::of(&observed);
         let plan = crate::plan(&effective, &observed, &[]);
         let transfers = Transfers::decide(&observed);
@@ -220,7 +219,7 @@ fn a_verification_that_a_withheld_object_stops_names_the_field() {
 fn a_restore_in_place_succeeds_the_cluster_id_that_it_replaces() {
     let old = look(&[]).cluster_id().unwrap();
     let cluster = Cluster::restoring();
-    let succeeded = crate::import::role::succeeded(&view(cluster.0.clone()), &cluster.0.spec).unwrap();
+    let succeeded = crate::import::role::succeeded(&cluster.0.clone()).unwrap();
     assert!(succeeded.ends_with(&format!("/{},{old}", cluster.0.cluster.name)), "{succeeded}");
 }
 
@@ -229,7 +228,7 @@ fn a_copy_does_not_succeed_the_cluster_id_of_its_original() {
     let mut cluster = Cluster::restoring();
     let (_, volume) = cluster.0.volumes_mut().next().unwrap();
     volume.annotations.as_mut().unwrap().origin = Some("original/db".to_owned());
-    let succeeded = crate::import::role::succeeded(&view(cluster.0.clone()), &cluster.0.spec);
+    let succeeded = crate::import::role::succeeded(&cluster.0.clone());
     assert_eq!(succeeded.as_deref(), Some("prod/db"));
 }
 
@@ -263,7 +262,7 @@ fn new_members_start_only_after_all_old_pods_are_gone() {
 fn old_volumes_are_retired_only_after_the_restore_and_the_confirmation_never_matches_again() {
     let mut cluster = Cluster::restoring();
     let old_annotations = |cluster: &Cluster| {
-        let observed = view(cluster.0.clone());
+        let observed = cluster.0.clone();
         crate::owned_resources(&EffectiveSpec::of(&observed), &observed)
             .volume_annotations
             .remove(&MemberName::new("db", 0))
@@ -368,7 +367,7 @@ fn the_new_revision_exceeds_the_old_one_even_if_the_store_is_far_behind() {
     cluster.jobs().clear();
     let args = (0..5).find_map(|_| {
         cluster.0.now += SignedDuration::from_secs(60);
-        let observed = view(cluster.0.clone());
+        let observed = cluster.0.clone();
         let actions = Transfers::decide(&observed).actions(&observed);
         cluster.reconcile();
         actions.into_iter().find_map(|action| match action {
@@ -462,7 +461,7 @@ fn an_older_request_in_the_spec_neither_cancels_nor_redirects_the_restore() {
 fn the_load_keeps_the_verified_history_until_other_data_is_selected() {
     let selection = |cluster: &mut Cluster| {
         cluster.jobs().clear();
-        let observed = view(cluster.0.clone());
+        let observed = cluster.0.clone();
         let mut actions = Transfers::decide(&observed).actions(&observed).into_iter();
         let started = actions.find_map(|action| match action {
             Action::Start(request) => Some(request.args),

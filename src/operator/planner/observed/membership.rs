@@ -174,11 +174,6 @@ impl<'a> ListedMember<'a> {
         self.record.is_damaged() || self.record.has_full_volume()
     }
 
-    /// Returns the ID of the data directory that received a bootstrap grant.
-    pub(crate) fn grant(&self) -> Option<String> {
-        self.volume?.annotations.as_ref()?.grant.clone()
-    }
-
     /// Returns the bootstrap attempt that its volume was created for, or 0.
     pub(crate) fn attempt(&self) -> u32 {
         self.volume

@@ -187,9 +187,4 @@ impl Observed {
     pub fn memory(&self) -> Memory<'_> {
         Memory::of(&self.last_status)
     }
-
-    /// Keeps new members from getting a lower ordinal.
-    pub(crate) fn raise_next_ordinal(&mut self, ordinal: i32) {
-        self.last_status.next_ordinal = self.last_status.next_ordinal.max(ordinal);
-    }
 }

@@ -6,7 +6,6 @@
 pub(crate) mod auth;
 mod backups;
 pub(crate) mod connection;
-mod copy;
 mod discovery;
 #[cfg(test)]
 mod edit;
@@ -18,8 +17,6 @@ mod probe;
 mod response;
 mod state;
 mod pod;
-pub(crate) mod previous;
-mod reservation;
 mod restore;
 pub(crate) mod membership;
 pub(crate) mod tenants;
@@ -27,17 +24,16 @@ pub(crate) mod tls;
 mod topology;
 mod volume;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use jiff::SignedDuration;
 use kvorum_api::{
-    CurrentRestore, DefaultTls, InPlacePhase, InPlaceRestore, KvorumClusterSpec, KvorumClusterStatus,
-    OperationKind, PrefixUsage, Protection, RestoreBootstrap,
+    CurrentRestore, InPlacePhase, InPlaceRestore, KvorumClusterSpec, KvorumClusterStatus, OperationKind,
+    PrefixUsage,
 };
 use kvorum_core::read_time::read_time;
-use kvorum_core::recovery::Epoch;
-use kvorum_core::types::{ClusterId, MemberId};
+use kvorum_core::types::MemberId;
 
 use self::auth::AuthView;
 pub use self::backups::{BackupSource, Backups, RestorePoint, Schedule};
@@ -59,7 +55,7 @@ pub use self::state::{Guard, MemberSpace, MemberState, Repair};
 use self::tls::TlsView;
 pub use self::topology::{Avoid, Nodes, Topology};
 pub use self::volume::DeclaredStorage;
-pub use self::volume::{Claim, Growth, Node, Protections, Volume, VolumeAnnotations, VolumeState};
+pub use self::volume::{Claim, Growth, Node, ProtectionRecord, Volume, VolumeAnnotations, VolumeState};
 use crate::names::{Addressing, MemberName, with_scheme};
 
 /// A member's first measurements are too slow, because it has just started.
@@ -72,6 +68,7 @@ pub struct Observed {
     pub cluster: Identity,
     /// The generation of the spec.
     pub generation: i64,
+    /// What the user wrote. [`crate::assess`] decides which source and which protections apply.
     pub spec: KvorumClusterSpec,
     /// The resource is being deleted.
     pub deleting: bool,
@@ -115,18 +112,6 @@ pub struct Observed {
     pub backups: Backups,
     /// The cluster's schedules by name, while it has no quorum or no data yet. An error says what failed.
     pub schedules: Result<Vec<Schedule>, String>,
-    /// The volumes of the cluster that a restore in place replaces, until they are retired. They are not in `members`.
-    pub replaced_volumes: BTreeMap<MemberName, Volume>,
-    /// The stored `spec.bootstrap.restore` while it has no effect. `spec` then lacks it.
-    pub ignored_restore: Option<Box<RestoreBootstrap>>,
-    /// The TLS that the cluster has because the stored spec has no `tls`. `spec.tls` then has its settings, unless it
-    /// is being turned off. [`crate::protection::view`] sets this field and the next two.
-    pub default_tls: Option<DefaultTls>,
-    /// The sections that protect the data: those of the spec, and earlier ones that are not off yet.
-    pub protections: BTreeSet<Protection>,
-    /// The sections in `protections` that the spec neither sets nor disables. `spec.paused` is then true.
-    pub omitted_protections: BTreeSet<Protection>,
-
     /// The sizes that the platform derives from the stored `spec.storage`. `None` if it has no PVCs.
     pub declared_storage: Option<DeclaredStorage>,
 
@@ -202,11 +187,6 @@ impl Observed {
             schedules: Ok(Vec::new()),
             largest_prefixes: Default::default(),
             tenants: Default::default(),
-            replaced_volumes: Default::default(),
-            ignored_restore: None,
-            default_tls: None,
-            protections: BTreeSet::new(),
-            omitted_protections: BTreeSet::new(),
             declared_storage: None,
             links: Default::default(),
             measured: Default::default(),
@@ -219,22 +199,6 @@ impl Observed {
             tls: Default::default(),
             auth: Default::default(),
             connection_secrets: ConnectionView::default(),
-        }
-    }
-
-    /// Returns whether the data has overruled an export from before TLS, and the spec has not followed yet.
-    pub(crate) fn awaits_tls_section(&self) -> bool {
-        let mut volumes = self.annotations().map(|(_, annotations)| annotations);
-        self.spec.tls.is_none()
-            && volumes.any(|volume| volume.protections.was_reverted && self.is_in_use(volume))
-    }
-
-    /// Returns what the volumes must record about the cluster's protections.
-    pub fn protections_to_record(&self) -> Protections {
-        Protections {
-            sections: self.protections.clone(),
-            default_tls: self.default_tls.filter(|default| *default != DefaultTls::Plaintext),
-            was_reverted: self.awaits_tls_section(),
         }
     }
 
@@ -287,12 +251,6 @@ impl Observed {
     /// Returns whether the volume or its node is lost.
     pub fn is_gone(&self, volume: &Volume) -> bool {
         volume.is_lost() || self.lost_node_of(volume).is_some()
-    }
-
-    /// Returns whether the user has confirmed that an empty cluster may replace this one.
-    pub(crate) fn is_data_loss_confirmed(&self) -> bool {
-        let confirmed = self.confirmed.empty.as_deref();
-        confirmed.is_some() && confirmed == self.cluster_id().map(|cluster| cluster.to_string()).as_deref()
     }
 
     /// Returns the restore in place that the last status shows in progress.
@@ -371,113 +329,12 @@ impl Observed {
         self.restart.is_some() && pod.restart != self.restart
     }
 
-    /// Returns the cluster ID from the members, the status or the PVCs, in that order. A cluster with an ID is
-    /// bootstrapped.
-    pub fn cluster_id(&self) -> Option<ClusterId> {
-        let reported = self.running().map(|(_, status)| status.cluster).next();
-        let published = || self.memory().cluster_id.and_then(|id| id.parse().ok());
-        let annotated = || {
-            self.active_annotations()
-                .filter(|annotations| annotations.cluster_id.is_some())
-                .min_by_key(|annotations| annotations.owner != self.cluster.uid)?
-                .cluster_id
-        };
-        reported.or_else(|| self.chosen_cluster()).or_else(published).or_else(annotated)
-    }
-
-    fn active_annotations(&self) -> impl Iterator<Item = &VolumeAnnotations> {
-        self.annotations().map(|(_, annotations)| annotations).filter(|annotations| !annotations.retired)
-    }
-
-    /// Returns whether the volume belongs to this cluster in its current epoch. A volume without a cluster ID belongs
-    /// to the resource that created it.
-    pub fn is_in_use(&self, annotations: &VolumeAnnotations) -> bool {
-        let cluster = self.cluster_id();
-        let belongs = match annotations.cluster_id {
-            Some(id) => cluster == Some(id),
-            None => annotations.owner == self.cluster.uid,
-        };
-        belongs && !annotations.retired && annotations.epoch == self.epoch()
-    }
-
-    /// Returns whether the volume belongs to this cluster, but to an epoch before its last recovery.
-    pub fn is_of_earlier_epoch(&self, annotations: &VolumeAnnotations) -> bool {
-        let same = annotations.cluster_id.is_some() && annotations.cluster_id == self.cluster_id();
-        same && !annotations.retired && annotations.epoch != self.epoch()
-    }
-
-    /// Returns the recovery epoch that a healthy member reports. Without one, returns the latest epoch in the status,
-    /// in a recovery that has started, or on the PVCs.
-    pub fn epoch(&self) -> Epoch {
-        if let Some(epoch) = self.authority().and_then(|status| status.epoch.clone()) {
-            return epoch;
-        }
-        let plan = self.memory().recovery.and_then(|recovery| recovery.plan.as_ref());
-        let started = plan.filter(|plan| plan.begun.is_some()).map(|plan| plan.epoch.as_str());
-        let has_chosen_other_cluster =
-            self.chosen_cluster().is_some_and(|id| self.memory().cluster_id != Some(&id.to_string()));
-        let published = if has_chosen_other_cluster { [None, None] } else { [started, self.memory().epoch] };
-        let published = published.into_iter().flatten().filter_map(|epoch| epoch.parse().ok());
-        // The PVCs come last, so they decide between two epochs with the same counter.
-        let cluster = self.cluster_id();
-        let all = published.chain(
-            self.active_annotations()
-                .filter(|annotations| annotations.cluster_id == cluster)
-                .map(|annotations| annotations.epoch.clone()),
-        );
-        all.max_by_key(Epoch::counter).unwrap_or_default()
-    }
-
     /// Returns the members that are too old for their data, each with the release that it needs.
     pub fn too_old(&self) -> impl Iterator<Item = (&MemberName, &str)> {
         self.responses().filter_map(|(name, response)| match response {
             Response::TooOld { needs } => Some((name, needs.as_str())),
             _ => None,
         })
-    }
-
-    /// Returns a linearizable member list, preferably the leader's.
-    pub fn list(&self) -> Option<&MemberList> {
-        self.authority()?.list.as_ref()
-    }
-
-    fn authority(&self) -> Option<&RunningStatus> {
-        // A member on a copied volume may have reached the original cluster.
-        if self.copy_origin().is_some() {
-            return None;
-        }
-        // If two clusters respond, only the one that the status names counts.
-        let named = self.memory().cluster_id.and_then(|id| id.parse().ok());
-        let named = named.filter(|id| self.running().any(|(_, status)| status.cluster == *id));
-        let statuses = || {
-            self.running()
-                .map(|(_, status)| status)
-                .filter(|status| named.is_none_or(|id| status.cluster == id))
-        };
-        let healthy = || statuses().filter(|status| status.healthy && status.list.is_some());
-        healthy().find(|status| status.leader == Some(status.member)).or_else(|| healthy().next())
-    }
-
-    /// Returns an ordinal above that of every current or former member, Pod and PVC.
-    pub fn next_ordinal(&self) -> u32 {
-        self.volumes().map(|(name, _)| name.ordinal() + 1).fold(self.first_unused_ordinal(), u32::max)
-    }
-
-    /// Like [`Self::next_ordinal`], but a reservation does not use up its name.
-    pub(crate) fn first_unused_ordinal(&self) -> u32 {
-        let existing =
-            self.members.iter().filter(|(_, member)| member.pod.is_some() || member.volume.is_some());
-        let objects = existing
-            .map(|(name, _)| name)
-            .filter(|name| !self.awaits_member_id(name))
-            .chain(self.replaced_volumes.keys())
-            .map(MemberName::ordinal);
-        let listed = self.list().into_iter().flat_map(|list| &list.members);
-        let listed = listed.filter_map(|member| self.name_of(member)).map(|name| name.ordinal());
-        let recorded = self.annotations().map(|(_, annotations)| annotations.next_ordinal).max().unwrap_or(0);
-        let voters = self.annotations().flat_map(|(_, annotations)| annotations.voters.iter().copied());
-        let above = objects.chain(listed).chain(voters).max().map_or(0, |ordinal| ordinal + 1);
-        above.max(recorded).max(u32::try_from(self.memory().next_ordinal).unwrap_or(0))
     }
 
     /// Returns the name of a listed member that the operator created. It goes by the peer URL and then by the ID,

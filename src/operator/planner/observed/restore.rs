@@ -30,41 +30,9 @@ impl RestoreRecord {
 }
 
 impl Observed {
-    /// Returns what the cluster's volumes record. A restore is pending only if they all say so.
-    pub fn recorded_restore(&self) -> RestoreRecord {
-        let annotated = self.annotations().map(|(_, annotations)| annotations);
-        let has_record = annotated.clone().any(|annotations| !annotations.restore.is_empty());
-        let in_use: Vec<_> =
-            annotated.filter(|annotations| has_record && self.is_in_use(annotations)).collect();
-        let replaced = self.replaced_volumes.values().filter_map(|volume| volume.annotations.as_ref());
-        RestoreRecord {
-            point: in_use
-                .iter()
-                .copied()
-                .chain(replaced)
-                .find_map(|annotations| annotations.restore.point.clone()),
-            is_pending: !in_use.is_empty() && in_use.iter().all(|annotations| annotations.restore.is_pending),
-        }
-    }
-
     /// Returns `status.restore.storeCheck`.
     pub fn store_check(&self) -> Option<&StoreCheck> {
         self.memory().restore?.store_check.as_deref()
-    }
-
-    /// Returns whether a bootstrap grant was recorded for one of this resource's volumes.
-    pub(crate) fn has_granted(&self) -> bool {
-        let is_published = self.memory().bootstrap.is_some_and(|founding| !founding.leave.is_empty());
-        is_published
-            || self
-                .active_annotations()
-                .any(|annotations| annotations.owner == self.cluster.uid && annotations.grant.is_some())
-    }
-
-    /// Returns whether the status says that the cluster's volumes are being discarded for a new cluster.
-    pub(crate) fn is_discarding(&self) -> bool {
-        let discarded = self.store_check().and_then(|check| check.discarded_cluster_id.as_ref());
-        discarded.is_some_and(|id| self.cluster_id().is_some_and(|current| current.to_string() == *id))
     }
 
     /// Returns whether a restore in place has stopped the old members.

@@ -150,8 +150,8 @@ pub struct VolumeAnnotations {
     #[serde(default, skip_serializing_if = "TlsMode::is_off")]
     pub tls: TlsMode,
     /// How its data is protected.
-    #[serde(default, skip_serializing_if = "Protections::is_empty")]
-    pub protections: Protections,
+    #[serde(default, skip_serializing_if = "ProtectionRecord::is_empty")]
+    pub protections: ProtectionRecord,
     /// Where its member last ran, as `NAMESPACE/CLUSTER`. It tells a copy from its original. Kvorum 0.3 and the local
     /// platform record none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -164,10 +164,10 @@ pub struct VolumeAnnotations {
     pub restore: RestoreRecord,
 }
 
-/// What a volume records about the protection of its data. See [`crate::protection`].
+/// What a volume records about the protection of its data. See [`crate::assess::Protections`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub struct Protections {
+pub struct ProtectionRecord {
     /// The sections of the spec that protect it.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub sections: BTreeSet<Protection>,
@@ -180,35 +180,13 @@ pub struct Protections {
     pub was_reverted: bool,
 }
 
-impl Protections {
+impl ProtectionRecord {
     fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 }
 
 impl VolumeAnnotations {
-    /// Returns the annotations of a volume of this cluster whose member is not known.
-    pub fn unknown(observed: &super::Observed) -> VolumeAnnotations {
-        VolumeAnnotations {
-            owner: observed.cluster.uid.clone(),
-            cluster_id: observed.cluster_id(),
-            member_id: None,
-            voters: BTreeSet::new(),
-            next_ordinal: 0,
-            attempt: 0,
-            grant: None,
-            epoch: observed.epoch(),
-            token: None,
-            quarantined: None,
-            retired: false,
-            tls: TlsMode::default(),
-            protections: observed.protections_to_record(),
-            origin: None,
-            copied_from: observed.copied_from().map(str::to_owned),
-            restore: observed.recorded_restore(),
-        }
-    }
-
     /// Returns the annotations after the member's removal, which restarts a quarantine period.
     #[must_use]
     pub fn retired(self, now: jiff::Timestamp) -> VolumeAnnotations {

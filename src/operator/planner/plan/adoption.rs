@@ -18,9 +18,10 @@ use kvorum_core::recovery::Position;
 use super::action::{act, wait};
 use super::{health, start_options};
 use crate::advice::Advice;
+use crate::assess::previous::UNKNOWN_OWNER;
+use crate::assess::{AssessedVolume, VolumeRole, assess};
 use crate::effective::EffectiveSpec;
 use crate::names::MemberName;
-use crate::observed::previous::UNKNOWN_OWNER;
 use crate::observed::{Observed, Response, Volume, VolumeAnnotations};
 use crate::reason::{Reason, WaitingOn};
 use crate::step::{OwnedResources, Plan, StartOptions, Step};
@@ -35,21 +36,13 @@ pub(super) fn inspect(effective: &EffectiveSpec, observed: &Observed) -> Option<
     if observed.owns_data() || observed.list().is_some() {
         return None;
     }
-    // A volume that got a bootstrap grant may hold data, although its cluster ID was never recorded.
-    let is_unidentified = |annotations: &VolumeAnnotations| {
-        annotations.owner != observed.cluster.uid
-            && !annotations.retired
-            && annotations.cluster_id.is_none()
-            && annotations.grant.is_some()
-    };
-    let volumes = observed.volumes().filter(|(_, volume)| {
-        volume.annotations.as_ref().is_none_or(is_unidentified) || seems_unused(observed, volume)
-    });
+    let volumes = assess(observed)
+        .volumes()
+        .filter(|found| found.role == VolumeRole::Unidentified || seems_unused(observed, found));
     let mut volume_annotations = BTreeMap::new();
     let mut plans = Vec::new();
-    for (name, volume) in volumes {
-        let annotations =
-            identify(effective, observed, name).or_else(|| retire_unused(observed, name, volume));
+    for found @ AssessedVolume { name, volume, .. } in volumes {
+        let annotations = identify(effective, observed, name).or_else(|| retire_unused(observed, &found));
         if let Some(annotations) = annotations
             && !volume.is_terminating()
         {
@@ -67,14 +60,8 @@ pub(super) fn inspect(effective: &EffectiveSpec, observed: &Observed) -> Option<
 }
 
 /// Returns whether the PVC belongs to a previous resource, and never got a bootstrap grant.
-fn seems_unused(observed: &Observed, volume: &Volume) -> bool {
-    let is_ungranted = |annotations: &VolumeAnnotations| {
-        annotations.owner != observed.cluster.uid
-            && !annotations.retired
-            && annotations.cluster_id.is_none()
-            && annotations.grant.is_none()
-    };
-    volume.annotations.as_ref().is_some_and(is_ungranted)
+fn seems_unused(observed: &Observed, AssessedVolume { volume, role, .. }: &AssessedVolume<'_>) -> bool {
+    *role == VolumeRole::Unused
         && volume.claim.as_ref().is_some_and(|claim| claim.ever_bound)
         && !volume.is_terminating()
         && !observed.is_gone(volume)
@@ -88,15 +75,20 @@ fn granted<'a>(observed: &'a Observed, name: &MemberName) -> Option<&'a VolumeAn
         Response::Uninitialized(uninitialized) => uninitialized.directory_id.as_ref()?,
         _ => return None,
     };
-    observed.member(name).annotations().filter(|annotations| annotations.grant.as_ref() == Some(directory_id))
+    if assess(observed).grant(name) == Some(directory_id) {
+        observed.member(name).annotations()
+    } else {
+        None
+    }
 }
 
 /// Takes over a volume that was found empty, so that `claims` deletes it. One that cannot be read keeps its owner.
-fn retire_unused(observed: &Observed, name: &MemberName, volume: &Volume) -> Option<VolumeAnnotations> {
-    if !seems_unused(observed, volume) && granted(observed, name).is_none() {
+fn retire_unused(observed: &Observed, found: &AssessedVolume<'_>) -> Option<VolumeAnnotations> {
+    let name = found.name;
+    if !seems_unused(observed, found) && granted(observed, name).is_none() {
         return None;
     }
-    let annotations = volume.annotations.clone()?;
+    let annotations = found.annotations()?.clone();
     let pod = observed.pod(name).filter(|pod| pod.is_inspect_only);
     let is_empty = match observed.response(name) {
         Some(Response::Held { position, .. }) => position.is_intact(),
@@ -106,7 +98,7 @@ fn retire_unused(observed: &Observed, name: &MemberName, volume: &Volume) -> Opt
         let owner = observed.cluster.uid.clone();
         return Some(VolumeAnnotations { owner, retired: true, grant: None, ..annotations });
     }
-    if annotations.grant.is_some() {
+    if found.role == VolumeRole::Unidentified {
         return None;
     }
     let is_late = pod.is_some_and(|pod| pod.is_older(observed.now, UNUSED_TIMEOUT));

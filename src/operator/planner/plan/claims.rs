@@ -7,9 +7,10 @@ use kvorum_api::{OperationKind, RetentionPolicy};
 
 use super::action::{act, wait};
 use super::health;
+use crate::assess::{VolumeRole, assess};
 use crate::effective::EffectiveSpec;
 use crate::names::MemberName;
-use crate::observed::{Claim, Observed, Volume, VolumeAnnotations};
+use crate::observed::{Claim, Observed, Volume};
 use crate::reason::{Reason, WaitingOn};
 use crate::step::{Plan, Step};
 use crate::validate::bytes;
@@ -73,29 +74,19 @@ pub(super) fn discard(
 
 /// Deletes a PVC of a previous resource with this name that never bootstrapped, if it is unbound or was found empty.
 pub(super) fn discard_abandoned(observed: &Observed) -> Option<Plan> {
-    let is_found_empty = |annotations: &VolumeAnnotations| {
-        annotations.owner == observed.cluster.uid
-            && annotations.retired
-            && annotations.cluster_id.is_none()
-            && annotations.grant.is_none()
-    };
-    let empty = observed.volumes().filter(|(_, volume)| {
-        !volume.is_terminating() && volume.annotations.as_ref().is_some_and(is_found_empty)
-    });
-    let plans = empty.filter_map(|(name, _)| {
-        discard(observed, name, Reason::UnusedVolume { member: name.clone() }, OperationKind::Form)
+    let volumes = assess(observed).volumes().filter(|found| !found.volume.is_terminating());
+    let plans = volumes.clone().filter(|found| found.role == VolumeRole::FoundEmpty).filter_map(|found| {
+        discard(
+            observed,
+            found.name,
+            Reason::UnusedVolume { member: found.name.clone() },
+            OperationKind::Form,
+        )
     });
     if let Some(plan) = plans.min_by_key(|plan| plan.step == Step::Nothing) {
         return Some(plan);
     }
-    let is_abandoned = |annotations: &VolumeAnnotations| {
-        annotations.owner != observed.cluster.uid
-            && annotations.cluster_id.is_none()
-            && annotations.grant.is_none()
-    };
-    let (member, _) = observed.volumes().find(|(name, volume)| {
-        let is_unused = !volume.is_terminating() && observed.pod(name).is_none();
-        is_unused && is_unbound(volume) && volume.annotations.as_ref().is_some_and(is_abandoned)
-    })?;
+    let mut unused = volumes.filter(|found| found.role == VolumeRole::Unused);
+    let member = unused.find(|found| is_unbound(found.volume) && observed.pod(found.name).is_none())?.name;
     discard(observed, member, Reason::UnboundClaim { member: member.clone() }, OperationKind::Form)
 }

@@ -3,20 +3,20 @@
 //!
 //! [`crate::import::stores`] reads the backup stores, and [`crate::import::point`] compares the restore points.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kvorum_api::{ConditionReason, NextAction, OperationKind};
 
-use super::action::{act, wait};
+use super::action::wait;
+use super::discard;
 use crate::advice::Advice;
-use crate::backup::whole_seconds;
+use crate::assess::assess;
 use crate::import::point;
 use crate::import::stores::{Clearance, Purpose, clearance, purpose};
 use crate::names::{PREDECESSOR_CLAIM, RELEASE_LABEL};
-use crate::observed::{Member, Observed, VolumeAnnotations};
+use crate::observed::Observed;
 use crate::reason::{Reason, WaitingOn};
-use crate::step::{Plan, Step};
+use crate::step::Plan;
 
 /// The user may resolve a refusal by editing a schedule, which causes no reconcile of the cluster.
 const CHECK_REFUSED_AFTER: Duration = Duration::from_secs(2);
@@ -24,7 +24,7 @@ const CHECK_REFUSED_AFTER: Duration = Duration::from_secs(2);
 /// Plans for existing volumes that must not start, or that are discarded for a new cluster.
 pub(super) fn check_volumes(observed: &Observed) -> Option<Plan> {
     if observed.is_discarding() {
-        return discard(observed);
+        return discard::plan(observed, false);
     }
     if let Some(detail) = point::describe_conflict(observed) {
         let message = point::advise_on_conflict(observed);
@@ -41,7 +41,7 @@ pub(super) fn check_volumes(observed: &Observed) -> Option<Plan> {
 
 /// Returns a waiting plan if the cluster must not get its bootstrap grants. `reason` is that of the bootstrap.
 pub(super) fn hold_empty_start(observed: &Observed, reason: Reason) -> Option<Plan> {
-    if observed.spec.bootstrap.imports_data() {
+    if assess(observed).origin().imports_data() {
         return None;
     }
     if let Some(claim) = &observed.predecessor_claim
@@ -83,29 +83,4 @@ fn wait_for_stores(reason: Reason) -> Plan {
 
 fn poll_slowly(plan: Plan) -> Plan {
     Plan { check_again_after: CHECK_REFUSED_AFTER, ..plan }
-}
-
-/// Quarantines the volumes, and then stops the Pods. The last plan makes the status forget the cluster.
-fn discard(observed: &Observed) -> Option<Plan> {
-    let reason = Reason::BeginEmpty { cluster: observed.cluster_id()?, is_lost: false };
-    let operation = OperationKind::Recover;
-    let mut volume_annotations = BTreeMap::new();
-    for (name, annotations) in observed.annotations() {
-        if observed.is_in_use(annotations) || observed.is_of_earlier_epoch(annotations) {
-            let quarantined = Some(whole_seconds(observed.now));
-            let owner = observed.cluster.uid.clone();
-            let retired = VolumeAnnotations { owner, retired: true, quarantined, ..annotations.clone() };
-            volume_annotations.insert(name.clone(), retired);
-        }
-    }
-    if !volume_annotations.is_empty() {
-        return Some(act(Step::Annotate { volume_annotations }, reason, operation, None));
-    }
-    let running = observed.names_of(|member| member.pod.is_some() && !member.is_stopping());
-    if !running.is_empty() {
-        return Some(act(Step::Hibernate { members: running }, reason, operation, None));
-    }
-    let stopping = observed.names_of(Member::is_stopping);
-    let waiting_on = (!stopping.is_empty()).then_some(WaitingOn::Stopping { members: stopping });
-    Some(wait(reason, waiting_on, Some(operation), None))
 }

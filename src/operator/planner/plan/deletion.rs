@@ -3,8 +3,9 @@
 use kvorum_api::{OperationKind, RetentionPolicy};
 
 use super::action::{act, wait};
+use crate::assess::assess;
 use crate::effective::EffectiveSpec;
-use crate::observed::{Observed, Volume};
+use crate::observed::Observed;
 use crate::reason::{Reason, WaitingOn};
 use crate::step::{Plan, Step};
 
@@ -17,16 +18,9 @@ pub(super) fn plan(effective: &EffectiveSpec, observed: &Observed) -> Option<Pla
     }
     let policy = effective.retention.on_delete;
     let has_running_pod = observed.pods().any(|(_, pod)| !pod.state.is_stopping());
-    let is_deletable = |volume: &Volume| {
-        !volume.is_terminating()
-            && volume
-                .annotations
-                .as_ref()
-                .is_some_and(|annotations| annotations.owner == observed.cluster.uid)
-    };
     let has_volume_to_delete = policy == RetentionPolicy::Delete
         && !observed.has_pods()
-        && observed.volumes().any(|(_, volume)| is_deletable(volume));
+        && assess(observed).volumes().any(|found| found.is_own && !found.volume.is_terminating());
     if has_running_pod || has_volume_to_delete {
         return Some(act(Step::Dismantle { policy }, Reason::Deleting, OperationKind::Delete, None));
     }

@@ -8,6 +8,7 @@ use kvorum_api::{OperationKind, RetentionPolicy};
 use super::action::act;
 use super::start_options::volume_annotations;
 use super::{adoption, health, initial_members, membership, safety};
+use crate::assess::{VolumeRole, assess};
 use crate::backup::whole_seconds;
 use crate::effective::EffectiveSpec;
 use crate::names::MemberName;
@@ -107,32 +108,28 @@ fn desired_annotations(
     desired
 }
 
-/// Without a member list, the annotations mostly stay as they are. They change for a new cluster ID, an adoption, a
-/// confirmed loss of the data, new protections, and the epoch or origin that a member reports.
+/// Without a member list, the annotations mostly stay as they are. They change for a new cluster ID, an adoption,
+/// new protections, and the epoch or origin that a member reports.
 fn annotations_without_list(observed: &Observed) -> BTreeMap<MemberName, VolumeAnnotations> {
-    // A user who discards the data may want it back, so its volumes are quarantined, including those of earlier epochs.
-    let discarded_at = observed.is_data_loss_confirmed().then(|| whole_seconds(observed.now));
-    let is_updated = |annotations: &VolumeAnnotations| {
-        observed.is_in_use(annotations)
-            || (discarded_at.is_some() && observed.is_of_earlier_epoch(annotations))
-    };
     let cluster_id = observed.cluster_id();
     // All adopted volumes get the newest membership, so that replaced members do not count as lost voters.
     let adopted_voters = adoption::adopting(observed)
         .and(observed.previous_memberships().into_iter().max_by_key(|voters| voters.len()));
-    let desired = observed.annotations().filter_map(|(name, current)| {
-        let annotations = with_reported_epoch(observed, name, current)
-            .or_else(|| is_updated(current).then(|| current.clone()))?;
+    let protections = assess(observed).protections_to_record();
+    let active = assess(observed).volumes().filter(|found| found.role.is_active());
+    let desired = active.filter_map(|found| {
+        let current = found.annotations()?;
+        let annotations = with_reported_epoch(observed, found.name, current)
+            .or_else(|| found.role.is_in_use().then(|| current.clone()))?;
         let annotations = VolumeAnnotations {
             owner: observed.owner_to_record(&annotations),
             voters: adopted_voters.unwrap_or(&annotations.voters).clone(),
             cluster_id,
-            quarantined: annotations.quarantined.or(discarded_at),
             origin: observed.reported_origin(&annotations).or(annotations.origin.clone()),
-            protections: observed.protections_to_record(),
+            protections: protections.clone(),
             ..annotations
         };
-        Some((name.clone(), annotations))
+        Some((found.name.clone(), annotations))
     });
     desired.collect()
 }
@@ -151,19 +148,18 @@ fn with_reported_epoch(
     }
     let is_same_cluster =
         annotations.cluster_id.is_some_and(|cluster| cluster.to_string() == position.cluster_id);
-    if !is_same_cluster || annotations.retired || annotations.cluster_id != observed.cluster_id() {
+    if !is_same_cluster || annotations.cluster_id != observed.cluster_id() {
         return None;
     }
     let voters = position.config.voters.iter().filter_map(|id| observed.name_by_id(id.parse().ok()?));
     let voters = voters.map(|name| name.ordinal()).collect();
     let epoch = position.epoch.clone();
+    let corrected = VolumeAnnotations { epoch, voters, token: None, ..annotations.clone() };
     // A manual recovery is the user's consent to use the volume.
-    let owner = if epoch.counter() > annotations.epoch.counter() {
-        &observed.cluster.uid
-    } else {
-        &annotations.owner
-    };
-    Some(VolumeAnnotations { owner: owner.clone(), epoch, voters, token: None, ..annotations.clone() })
+    Some(match corrected.epoch.counter() > annotations.epoch.counter() {
+        true => VolumeAnnotations { owner: observed.cluster.uid.clone(), ..corrected },
+        false => corrected,
+    })
 }
 
 /// Quarantines the volumes of earlier epochs, and those of replaced members. That includes a volume that was missing
@@ -173,10 +169,10 @@ fn quarantine_old_volumes(observed: &Observed) -> impl Iterator<Item = (MemberNa
         let name = name.to_string();
         observed.memory().replaced.iter().any(|replaced| replaced.member == name)
     };
-    let old = observed.annotations().filter(move |(name, annotations)| {
-        observed.is_of_earlier_epoch(annotations) || (observed.is_in_use(annotations) && was_replaced(name))
+    let old = assess(observed).volumes().filter(move |found| {
+        found.role == VolumeRole::EarlierEpoch || (found.role.is_in_use() && was_replaced(found.name))
     });
-    old.map(|(name, annotations)| {
+    old.filter_map(|found| Some((found.name, found.annotations()?))).map(|(name, annotations)| {
         let quarantined = annotations.quarantined.or(Some(whole_seconds(observed.now)));
         (name.clone(), VolumeAnnotations { quarantined, ..annotations.clone() })
     })
@@ -184,14 +180,14 @@ fn quarantine_old_volumes(observed: &Observed) -> impl Iterator<Item = (MemberNa
 
 /// Retires and quarantines the old volumes once a restore in place has succeeded.
 fn replaced_by_restore(observed: &Observed) -> impl Iterator<Item = (MemberName, VolumeAnnotations)> {
-    observed.replaced_volumes.iter().filter_map(|(name, volume)| {
+    assess(observed).annotated(|role| role == VolumeRole::Replaced).filter_map(|(name, annotations)| {
         if observed.current_restore().is_some() {
             return None;
         }
         let annotations = VolumeAnnotations {
             retired: true,
             quarantined: Some(whole_seconds(observed.now)),
-            ..volume.annotations.clone()?
+            ..annotations.clone()
         };
         Some((name.clone(), annotations))
     })

@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 
+use crate::assess::assess;
 use crate::feature::incompatible_members;
 use crate::names::MemberName;
 use crate::observed::membership::{ListedMember, Membership};
@@ -177,7 +178,7 @@ fn cannot_start(membership: &Membership<'_>, member: &ListedMember<'_>, previous
     let is_being_replaced = member.volume.is_some_and(Volume::is_quarantined)
         && previous.is_some_and(|since| observed.now >= failure_time(observed, since));
     let has_no_working_pod = member.pod.is_none_or(|pod| fails_with_untried_settings(observed, pod));
-    observed.spec.paused
+    assess(observed).is_paused()
         || waits_for_first_node(member)
         || (has_no_working_pod && !is_being_replaced)
         || incompatible_members(observed).any(|name| *name == member.name)

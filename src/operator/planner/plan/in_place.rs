@@ -7,6 +7,7 @@ use kvorum_api::{InPlacePhase, OperationKind};
 use super::action::{act, wait};
 use super::{claims, health, start_options};
 use crate::advice::Advice;
+use crate::assess::assess;
 use crate::effective::EffectiveSpec;
 use crate::names::MemberName;
 use crate::observed::membership::Membership;
@@ -66,10 +67,8 @@ fn fence(observed: &Observed, old: Vec<MemberName>) -> Plan {
 
 /// Deletes the Pods and the PVCs of the new members.
 fn revert(observed: &Observed) -> Plan {
-    let volumes = observed
-        .volumes()
-        .filter(|(_, volume)| volume.annotations.as_ref().is_none_or(|annotations| !annotations.retired));
-    let members = observed.pods().map(|(name, _)| name).chain(volumes.map(|(name, _)| name));
+    let new_volumes = assess(observed).volumes().filter(|found| found.role.is_active());
+    let members = observed.pods().map(|(name, _)| name).chain(new_volumes.map(|found| found.name));
     let plans =
         members.filter_map(|name| claims::discard(observed, name, Reason::RevertingRestore, OPERATION));
     let next = plans.min_by_key(|plan| plan.step == Step::Nothing);

@@ -4,15 +4,15 @@
 
 use std::collections::BTreeSet;
 
+use crate::assess::assess;
 use crate::effective::EffectiveSpec;
 use crate::names::MemberName;
-use crate::observed::{Observed, VolumeAnnotations};
+use crate::observed::Observed;
 
 /// Returns the recorded ordinals of the initial members, or unused ordinals if none are recorded.
 pub(super) fn ordinals(effective: &EffectiveSpec, observed: &Observed) -> BTreeSet<u32> {
-    let is_owned =
-        |annotations: &VolumeAnnotations| annotations.owner == observed.cluster.uid && !annotations.retired;
-    if let Some((_, annotations)) = observed.annotations().find(|(_, annotations)| is_owned(annotations)) {
+    let own = assess(observed).volumes().find(|found| found.is_own && found.role.is_active());
+    if let Some(annotations) = own.and_then(|found| found.annotations()) {
         return annotations.voters.clone();
     }
     // The volumes are gone, but the members that had a grant may have bootstrapped the cluster.

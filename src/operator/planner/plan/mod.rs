@@ -18,6 +18,7 @@ mod claims;
 mod copy;
 mod data;
 mod deletion;
+mod discard;
 mod drift;
 mod dry_run;
 mod file_restore;

@@ -1,4 +1,4 @@
-//! Stops all work while the spec omits a section that protects the data. See [`crate::protection`].
+//! Stops all work while the spec omits a section that protects the data. See [`crate::assess::Protections`].
 
 use kvorum_api::NextAction;
 

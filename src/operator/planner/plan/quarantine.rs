@@ -7,6 +7,7 @@ use jiff::{SignedDuration, Timestamp};
 use kvorum_api::{OperationKind, Retention, RetentionPolicy};
 
 use super::action::act;
+use crate::assess::assess;
 use crate::effective::EffectiveSpec;
 use crate::names::MemberName;
 use crate::observed::membership::Membership;
@@ -25,16 +26,20 @@ pub(crate) struct Kept<'a> {
 /// Returns the quarantined volumes, the oldest first. They include those of a cluster that this resource has discarded.
 pub(crate) fn kept<'a>(retention: &Retention, observed: &'a Observed) -> Vec<Kept<'a>> {
     let period = SignedDuration::from_hours(retention.quarantine_hours.into());
-    let volumes = observed.volumes().filter(|(_, volume)| !volume.is_terminating());
-    let kept = volumes.filter_map(|(name, volume)| {
-        let annotations = volume.annotations.as_ref()?;
-        let is_owned =
-            annotations.cluster_id == observed.cluster_id() || annotations.owner == observed.cluster.uid;
-        if !annotations.retired || !is_owned {
+    let retired =
+        assess(observed).volumes().filter(|found| found.role.is_retired() && !found.volume.is_terminating());
+    let kept = retired.filter_map(|found| {
+        let annotations = found.annotations()?;
+        if !found.is_own && annotations.cluster_id != observed.cluster_id() {
             return None;
         }
         let since = annotations.quarantined?;
-        Some(Kept { name, annotations, since, until: since.saturating_add(period).unwrap_or(Timestamp::MAX) })
+        Some(Kept {
+            name: found.name,
+            annotations,
+            since,
+            until: since.saturating_add(period).unwrap_or(Timestamp::MAX),
+        })
     });
     let mut kept: Vec<_> = kept.collect();
     kept.sort_by_key(|kept| (kept.since, kept.name.ordinal()));

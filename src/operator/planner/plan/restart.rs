@@ -10,6 +10,7 @@ use super::health::{self, Health};
 use super::membership::{self, Change, Turn};
 use super::start_options::{join, resume};
 use super::{claims, safety};
+use crate::assess::assess;
 use crate::effective::EffectiveSpec;
 use crate::names::MemberName;
 use crate::observed::membership::{Membership, outdated};
@@ -57,14 +58,11 @@ fn free_quota(observed: &Observed, learner: &MemberName, voter: MemberName) -> O
 /// Plans restarts while no member returns a linearizable member list, because a quorum is down or has not started yet.
 /// Recreates the Pod of every volume that is in use, which ends nearly all such outages.
 pub(super) fn without_list(effective: &EffectiveSpec, observed: &Observed) -> Plan {
-    let volumes =
-        observed.volumes().filter_map(|(name, volume)| Some((name, volume, volume.annotations.as_ref()?)));
-    let members: Vec<_> = volumes
-        .filter(|(name, volume, annotations)| {
-            is_available(observed, volume)
-                && observed.is_in_use(annotations)
-                && !observed.is_reservation(name)
-                && !observed.has_left(name)
+    let in_use = assess(observed).volumes().filter(|found| found.role.is_in_use());
+    let members: Vec<_> = in_use
+        .filter_map(|found| Some((found.name, found.volume, found.annotations()?)))
+        .filter(|(name, volume, _)| {
+            is_available(observed, volume) && !observed.is_reservation(name) && !observed.has_left(name)
         })
         .collect();
     let lacks_node = |name| !observed.pod(name).is_some_and(MemberPod::is_scheduled);

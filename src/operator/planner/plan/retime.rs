@@ -9,6 +9,7 @@ use kvorum_api::OperationKind;
 
 use super::action::{act, wait};
 use super::{recover, start_options};
+use crate::assess::assess;
 use crate::effective::EffectiveSpec;
 use crate::names::MemberName;
 use crate::observed::{MemberPod, Observed, PodState, VolumeAnnotations};
@@ -98,5 +99,5 @@ fn restartable<'a>(observed: &'a Observed, name: &MemberName) -> Option<&'a Volu
     let volume = observed.volume(name)?;
     let is_usable =
         !volume.is_terminating() && !observed.is_gone(volume) && observed.closed_node_of(volume).is_none();
-    volume.annotations.as_ref().filter(|annotations| is_usable && observed.is_in_use(annotations))
+    if is_usable && assess(observed).is_in_use(name) { volume.annotations.as_ref() } else { None }
 }

@@ -1,5 +1,6 @@
 //! Describes how a member of an existing cluster starts, and the annotations of its PVC.
 
+use crate::assess::assess;
 use crate::effective::EffectiveSpec;
 use crate::names::MemberName;
 use crate::observed::membership::{ListedMember, Membership};
@@ -89,7 +90,7 @@ pub(super) fn volume_annotations(
     VolumeAnnotations {
         member_id: Some(member.listed.id),
         attempt: member.attempt(),
-        grant: member.grant(),
+        grant: assess(membership.observed).grant(&member.name).cloned(),
         quarantined: member.volume.and_then(|volume| volume.annotations.as_ref()?.quarantined),
         origin: membership.observed.own_origin(member.volume),
         ..cluster_annotations(effective, membership)

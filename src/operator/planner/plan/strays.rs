@@ -1,16 +1,17 @@
-//! Stops the Pods that another program has created on retired volumes. See [`crate::retired`].
+//! Stops the Pods that another program has created on retired volumes. See [`crate::assess::Assessment::has_stray_pod`].
 
 use kvorum_api::OperationKind;
 
 use super::action::act;
+use crate::assess::assess;
 use crate::observed::Observed;
 use crate::reason::Reason;
-use crate::retired::has_stray_pod;
 use crate::step::{Plan, Step};
 
 pub(super) fn plan(observed: &Observed) -> Option<Plan> {
-    let (member, _) =
-        observed.pods().find(|(name, pod)| !pod.state.is_stopping() && has_stray_pod(observed, name))?;
+    let (member, _) = observed
+        .pods()
+        .find(|(name, pod)| !pod.state.is_stopping() && assess(observed).has_stray_pod(name))?;
     let reason = Reason::VolumeRetired { member: member.clone() };
     Some(act(Step::Stop { member: member.clone() }, reason, OperationKind::Maintain, Some(member)))
 }

@@ -6,10 +6,11 @@ use std::time::Duration;
 use kvorum_api::{OperationKind, Protection};
 
 use super::action::{act, wait};
+use crate::assess::assess;
 use crate::effective::EffectiveSpec;
 use crate::names::with_scheme;
 use crate::observed::membership::{ListedMember, Membership};
-use crate::observed::{Member, Observed, Protections, VolumeAnnotations};
+use crate::observed::{Member, Observed, ProtectionRecord, VolumeAnnotations};
 use crate::reason::{Reason, WaitingOn};
 use crate::step::{Plan, Step};
 use crate::tls::{TlsMode, handshake_error, is_https, is_record_outdated};
@@ -20,18 +21,15 @@ const RETRY_AFTER: Duration = Duration::from_secs(2);
 /// Corrects the PVCs of members that run without the TLS of their data, and then stops those members. They return with
 /// TLS, if the spec has it. Otherwise the status asks for that section.
 pub(super) fn follow_data(observed: &Observed) -> Option<Plan> {
-    let is_paused_by_user = observed.spec.paused && observed.omitted_protections.is_empty();
-    if is_paused_by_user || !is_record_outdated(observed) {
+    if observed.spec.paused || !is_record_outdated(observed) {
         return None;
     }
-    let outdated = observed
-        .annotations()
-        .filter(|(_, annotations)| annotations.tls.is_off() && observed.is_in_use(annotations));
+    let outdated = assess(observed).in_use().filter(|(_, annotations)| annotations.tls.is_off());
     // Members that restart while TLS is being turned off may show outdated peer URLs. That request stays valid.
     let requested = observed.memory().disabled_protections;
     let was_reverted = requested.iter().all(|disabled| disabled.name != Protection::Tls.name());
     let corrected = outdated.map(|(name, annotations)| {
-        let protections = Protections { was_reverted, ..annotations.protections.clone() };
+        let protections = ProtectionRecord { was_reverted, ..annotations.protections.clone() };
         (name.clone(), VolumeAnnotations { tls: TlsMode::Strict, protections, ..annotations.clone() })
     });
     let volume_annotations: BTreeMap<_, _> = corrected.collect();

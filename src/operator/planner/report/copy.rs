@@ -3,6 +3,7 @@
 use kvorum_api::ConditionStatus::{False, True};
 use kvorum_api::{ConditionReason, ConditionType};
 
+use crate::assess::assess;
 use crate::condition::Verdict;
 use crate::observed::Observed;
 use crate::reason::Reason;
@@ -30,7 +31,7 @@ pub(super) fn adjust(
     }
     let action = plan.waiting_on.as_ref().and_then(|waiting_on| waiting_on.manual_action());
     message.extend(action.map(|action| format!("; {action}")));
-    if observed.spec.bootstrap.migrate.is_some() {
+    if assess(observed).origin().migration().is_some() {
         message +=
             "; an independent copy continues an unfinished migration in spec.bootstrap, with the same source";
     }

@@ -8,6 +8,7 @@ use kvorum_api::{
     MigrationStatus, Phase,
 };
 
+use crate::assess::assess;
 use crate::condition::{Event, Verdict};
 use crate::import::stores::{self, Clearance};
 use crate::import::{Decision, record};
@@ -21,7 +22,7 @@ pub(super) fn status(
     import: Option<&Decision>,
 ) -> (Option<ImportStatus>, Option<MigrationStatus>) {
     let (status, is_restore) = match import {
-        Some(import) => (Some(import.status.clone()), observed.spec.bootstrap.restore.is_some()),
+        Some(import) => (Some(import.status.clone()), assess(observed).origin().is_restore()),
         None => (observed.retired_import(), observed.last_status.migration.is_none()),
     };
     let (mut restore, mut migration) =
@@ -68,7 +69,7 @@ pub(super) fn adjust(
         return Verdict::new(status, ConditionReason::StandbyAbandoned, describe_abandoned_standby(observed));
     }
     let is_early =
-        observed.is_cut_over && observed.spec.bootstrap.migrate.is_some() && observed.awaits_import();
+        observed.is_cut_over && assess(observed).origin().migration().is_some() && observed.awaits_import();
     if kind == ConditionType::Degraded && !verdict.is_true() && is_early && !observed.is_forwarding() {
         let message = "clients are sent to this cluster, but it refuses writes until its migration is promoted; set the \
              chart's migration.cutOver to false until then";
@@ -125,7 +126,7 @@ pub(super) fn phase(observed: &Observed, phase: Phase) -> Phase {
     if !is_hidden || !observed.awaits_import() || observed.list().is_none() {
         return phase;
     }
-    if observed.spec.bootstrap.restore.is_some() { Phase::Restoring } else { Phase::Migrating }
+    if assess(observed).origin().is_restore() { Phase::Restoring } else { Phase::Migrating }
 }
 
 /// Returns whether the reason is a normal stage of an import.

@@ -14,12 +14,13 @@ use kvorum_api::{
 use kvorum_core::types::Release;
 
 use super::volume_health;
+use crate::assess::{AssessedVolume, assess};
 use crate::condition::bounded;
 use crate::effective::EffectiveSpec;
 use crate::feature::{minimum_release, required_level};
 use crate::names::{MemberName, REPLACE, RESTART};
 use crate::observed::membership::{ListedMember, Membership};
-use crate::observed::{Growth, Observed, PodState, RunningStatus, VolumeAnnotations};
+use crate::observed::{Growth, Observed, PodState, RunningStatus};
 use crate::plan::{Kept, kept, unreachable_since};
 use crate::settings::Settings;
 use crate::step::Step;
@@ -35,12 +36,12 @@ pub(super) fn members(
     step: Option<&Step>,
 ) -> Vec<MemberStatus> {
     let started = step.map(Step::starts).unwrap_or_default();
-    let may_return = |annotations: &VolumeAnnotations| {
-        !annotations.retired
-            && (annotations.owner == observed.cluster.uid || annotations.cluster_id.is_some())
-    };
-    let existing =
-        observed.names_of(|member| member.pod.is_some() || member.annotations().is_some_and(may_return));
+    let may_return = assess(observed).volumes().filter(|found| {
+        found.role.is_active()
+            && (found.is_own
+                || found.annotations().is_some_and(|annotations| annotations.cluster_id.is_some()))
+    });
+    let existing = observed.pods().map(|(name, _)| name).chain(may_return.map(|found| found.name)).cloned();
     let listed = membership.iter().flat_map(|membership| &membership.members);
     let mut names = BTreeSet::from_iter(existing);
     names.extend(started.iter().copied().cloned());
@@ -260,7 +261,10 @@ pub(super) fn pending_changes(effective: &EffectiveSpec, observed: &Observed) ->
         ..effective.spec.clone()
     };
     let final_settings = Settings::of(&final_spec)
-        .with_tls(crate::tls::desired(&observed.spec, observed.default_tls))
+        .with_tls(crate::tls::desired(
+            effective.spec.tls.as_ref(),
+            assess(observed).protections().default_tls,
+        ))
         .with_credentials(effective.settings.has_credentials());
     for (name, pod) in observed.pods() {
         if pod.state.is_stopping() {
@@ -278,7 +282,9 @@ pub(super) fn pending_changes(effective: &EffectiveSpec, observed: &Observed) ->
             changes.entry((field, wanted.to_owned(), None)).or_default().push(name.to_string());
         }
     }
-    for (name, volume) in observed.volumes() {
+    for AssessedVolume { name, volume, .. } in
+        assess(observed).volumes().filter(|found| found.role.is_active())
+    {
         let is_too_large = |claim| crate::resize::is_too_large(observed, claim);
         if observed.pod(name).is_some() && volume.claim.as_ref().is_some_and(is_too_large) {
             let size = format!("{:?}", effective.spec.storage.size);

@@ -44,6 +44,7 @@ use super::plan::bootstrap_status;
 use super::reason::{Reason, TO_THE_SECOND, WaitingOn};
 use super::step::{Plan, Step};
 use super::timing;
+use crate::assess::assess;
 use crate::reason::RecoveryStage;
 use crate::reported::EventReason;
 
@@ -150,7 +151,7 @@ pub fn report_with_transfers(observed: &Observed, outcome: Outcome<'_>, transfer
     };
     let members = members::members(observed, membership.as_ref(), outcome.plan().map(|plan| &plan.step));
     let ready = members::healthy_voters(observed, membership.as_ref());
-    let is_omitted = !observed.omitted_protections.is_empty();
+    let is_omitted = !assess(observed).protections().omitted.is_empty();
     let pending = match outcome {
         _ if is_omitted => Vec::new(),
         Outcome::Refused { .. } => observed.last_status.pending_changes.clone(),
@@ -194,7 +195,7 @@ pub fn report_with_transfers(observed: &Observed, outcome: Outcome<'_>, transfer
         leader: members.iter().find(|member| member.leader).map(|member| member.name.clone()),
         endpoints: tls::endpoints(observed, &members),
         binding: crate::connection::binding(observed),
-        default_tls: observed.default_tls,
+        default_tls: assess(observed).protections().default_tls,
         tls: tls::status(observed),
         connection_secrets: observed.connection_secrets.filled.iter().cloned().collect(),
         version: members::common_version(observed),

@@ -7,6 +7,7 @@ use kvorum_api::{
     Protection,
 };
 
+use crate::assess::assess;
 use crate::condition::{Event, Verdict};
 use crate::observed::Observed;
 use crate::protection::sections_to_publish;
@@ -57,8 +58,9 @@ pub(super) fn disabled(observed: &Observed) -> Vec<DisabledProtection> {
     let before = with_default_tls(sections, status.default_tls);
     let mut kept = sections_to_publish(observed);
     // A section counts from the request, because the entry is what makes the operator finish turning it off.
-    kept.retain(|name| observed.spec.disable.iter().all(|section| section.name() != name));
-    let now = with_default_tls(kept, observed.default_tls);
+    let protections = assess(observed).protections();
+    kept.retain(|name| protections.disabled.iter().all(|section| section.name() != name));
+    let now = with_default_tls(kept, protections.default_tls);
     let mut disabled = status.disabled_protections.clone();
     disabled.retain(|earlier| observed.now.duration_since(earlier.time.0) < SHOWN_FOR);
     for earlier in disabled.iter_mut().filter(|earlier| earlier.name == Protection::Auth.name()) {

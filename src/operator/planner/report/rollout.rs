@@ -7,6 +7,7 @@ use jiff::{SignedDuration, Timestamp};
 use kvorum_api::{ConditionReason, ConditionStatus, ConditionType, OperationKind};
 
 use super::outcome::Outcome;
+use crate::assess::assess;
 use crate::effective::EffectiveSpec;
 use crate::names::MemberName;
 use crate::observed::membership::Membership;
@@ -31,9 +32,9 @@ pub(super) fn is_restarting(
     if let Some(membership) = membership {
         return matches!(&membership.unhealthy_voters()[..], [member] if is_updating(member));
     }
-    let members = observed.annotations().filter(|(name, annotations)| {
-        !observed.is_reservation(name) && !observed.has_left(name) && observed.is_in_use(annotations)
-    });
+    let members = assess(observed)
+        .in_use()
+        .filter(|(name, _)| !observed.is_reservation(name) && !observed.has_left(name));
     let silent = members.clone().filter(|(name, _)| observed.member(name).running().is_none());
     // A larger cluster keeps its quorum during a restart.
     members.clone().all(|(_, annotations)| annotations.voters.len() <= 2)

@@ -2,6 +2,7 @@
 
 use kvorum_api::{ConditionReason, ConditionStatus, DefaultTls, MemberRole, MemberStatus, TlsStatus};
 
+use crate::assess::assess;
 use crate::condition::Verdict;
 use crate::feature::{TLS_LEVEL, cluster_level};
 use crate::names::{Addressing, CLIENT_PORT, MemberName, with_scheme};
@@ -10,10 +11,10 @@ use crate::tls::{TlsMode, client_secret_name, gateway_secret_name, handshake_err
 
 /// Returns the client URLs. The scheme changes once every member serves the new one.
 pub(super) fn endpoints(observed: &Observed, members: &[MemberStatus]) -> Vec<String> {
-    let https = match observed.spec.tls {
-        _ if observed.default_tls == Some(DefaultTls::Peers) => false,
-        Some(_) => modes(observed).all(|mode| !mode.is_off()),
-        None => modes(observed).any(|mode| mode == TlsMode::Strict),
+    let https = match assess(observed).protections() {
+        protections if protections.default_tls == Some(DefaultTls::Peers) => false,
+        protections if protections.has_tls() => modes(observed).all(|mode| !mode.is_off()),
+        _ => modes(observed).any(|mode| mode == TlsMode::Strict),
     };
     let cluster = &observed.cluster.name;
     let urls = match &observed.addressing {
@@ -108,7 +109,7 @@ fn failed_handshake(observed: &Observed) -> Option<(ConditionReason, String)> {
 }
 
 fn transition(observed: &Observed) -> Option<(ConditionReason, String)> {
-    if observed.spec.tls.is_none() {
+    if !assess(observed).protections().has_tls() {
         return Some((ConditionReason::DisablingTLS, "turning TLS off".to_owned()));
     }
     let wanted = staged(observed);

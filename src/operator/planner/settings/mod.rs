@@ -59,7 +59,7 @@ fn rolling_fields<'de, D: serde::Deserializer<'de>>(from: D) -> Result<BTreeMap<
 }
 
 /// Returns whether the spec uses a feature that needs service credentials.
-pub fn spec_needs_credentials(spec: &KvorumClusterSpec) -> bool {
+fn spec_needs_credentials(spec: &KvorumClusterSpec) -> bool {
     spec.auth.is_some() || spec.tls.is_some() || spec.bootstrap.imports_data()
 }
 

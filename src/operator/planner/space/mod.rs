@@ -14,6 +14,7 @@ use kvorum_core::space::{Limit, Usage, threshold};
 use kvorum_core::types::MemberId;
 
 use crate::arguments::names;
+use crate::assess::assess;
 use crate::helper::{HelperReason, JobState};
 use crate::import::JobKind;
 use crate::observed::{Growth, Member, Observed, RunningStatus};
@@ -84,7 +85,7 @@ pub fn decide(observed: &Observed) -> Decision {
         true => observed.largest_prefixes.clone().unwrap_or(status.largest_prefixes),
         false => Vec::new(),
     };
-    if observed.list().is_none() || observed.spec.paused || observed.deleting {
+    if observed.list().is_none() || assess(observed).is_paused() || observed.deleting {
         return Decision { status, disarm: false };
     }
     if observed.spec.storage.allow_shrink {

@@ -19,6 +19,7 @@ use kvorum_core::space::threshold;
 use kvorum_core::tenant::FEATURE_LEVEL;
 
 pub use self::diff::{Change, Diff, diff};
+use crate::assess::assess;
 use crate::condition::Verdict;
 use crate::feature::cluster_level;
 use crate::observed::Observed;
@@ -46,7 +47,7 @@ pub fn may_exist(observed: &Observed) -> bool {
 
 /// Returns whether the operator may change the tenants now.
 pub fn may_sync(observed: &Observed) -> bool {
-    is_managed(observed) && !observed.spec.paused && !observed.awaits_import()
+    is_managed(observed) && !assess(observed).is_paused() && !observed.awaits_import()
 }
 
 /// Returns `None` if the tenants or the roles must be read first.
@@ -144,7 +145,7 @@ fn readiness(observed: &Observed, diff: Option<Diff>) -> Verdict {
         published(observed).filter(|condition| condition.observed_generation == observed.generation);
     match (diff, &observed.tenants.sync_error, current) {
         (Some(diff), ..) if diff.is_settled() => settled(&diff, stored),
-        _ if observed.spec.paused => waiting("spec.paused to be false"),
+        _ if assess(observed).is_paused() => waiting("spec.paused to be false"),
         (_, Some(error), _) => Verdict::new(False, Reason::TenantsFailed, error),
         // Most changes to the auth store concern no tenant. The roles are read within this reconcile.
         (None, _, Some(current)) if !stored.is_empty() => current.into(),

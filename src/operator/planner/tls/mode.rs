@@ -8,8 +8,9 @@
 //! A permissive member serves both schemes on each port, so all members can reach each other after every step.
 //! The mode is recorded on the PVCs. It therefore survives operator restarts, hibernation and adoption.
 
-use kvorum_api::{ConditionType, DefaultTls, KvorumClusterSpec};
+use kvorum_api::{ConditionType, DefaultTls, TlsSpec};
 
+use crate::assess::assess;
 use crate::feature::{TLS_LEVEL, cluster_level};
 use crate::observed::membership::{ListedMember, Membership};
 use crate::observed::{Listed, Member, Observed};
@@ -21,11 +22,8 @@ pub(crate) fn is_https(member: &Listed) -> bool {
 
 /// Returns whether the cluster needs certificates. It still does while TLS is being turned off.
 pub fn is_in_use(observed: &Observed) -> bool {
-    observed.spec.tls.is_some()
-        || observed
-            .annotations()
-            .any(|(_, annotations)| !annotations.tls.is_off() && observed.is_in_use(annotations))
-        || observed.pods().any(|(_, pod)| !pod.settings.tls().mode.is_off())
+    let assessment = assess(observed);
+    assessment.protections().has_tls() || assessment.has_tls_members()
 }
 
 /// Returns whether most voters run without TLS although their data requires it. No change of the mode leads there, so
@@ -42,29 +40,31 @@ pub(crate) fn is_record_outdated(observed: &Observed) -> bool {
 }
 
 /// Returns the settings that members have once the spec is fully applied.
-pub(crate) fn desired(spec: &KvorumClusterSpec, default_tls: Option<DefaultTls>) -> TlsSettings {
-    let advertise_plaintext = spec.tls.is_some() && default_tls == Some(DefaultTls::Peers);
-    TlsSettings { advertise_plaintext, ..TlsSettings::of(spec.tls.as_ref()) }
+pub(crate) fn desired(tls: Option<&TlsSpec>, default_tls: Option<DefaultTls>) -> TlsSettings {
+    let advertise_plaintext = tls.is_some() && default_tls == Some(DefaultTls::Peers);
+    TlsSettings { advertise_plaintext, ..TlsSettings::of(tls) }
 }
 
 /// Returns the settings that members start with now.
 pub(crate) fn staged(observed: &Observed) -> TlsSettings {
-    let mode = if is_in_use(observed) { next_mode(observed) } else { TlsMode::Off };
+    let protections = assess(observed).protections();
+    let tls = protections.tls();
+    let mode = if is_in_use(observed) { next_mode(observed, tls.as_deref()) } else { TlsMode::Off };
     if mode.is_off() {
         return TlsSettings::default();
     }
     // While TLS is being turned off, clients keep the identity in their certificates.
     let running = || observed.pods().map(|(_, pod)| pod.settings.tls()).find(|tls| !tls.mode.is_off());
-    let settings = match &observed.spec.tls {
-        Some(_) => desired(&observed.spec, observed.default_tls),
+    let settings = match tls.as_deref() {
+        Some(tls) => desired(Some(tls), protections.default_tls),
         None => running().unwrap_or_default(),
     };
     let allow_plaintext_clients = settings.allow_plaintext_clients || mode == TlsMode::Permissive;
     TlsSettings { mode, allow_plaintext_clients, ..settings }
 }
 
-fn next_mode(observed: &Observed) -> TlsMode {
-    let goal = TlsSettings::of(observed.spec.tls.as_ref()).mode;
+fn next_mode(observed: &Observed, tls: Option<&TlsSpec>) -> TlsMode {
+    let goal = TlsSettings::of(tls).mode;
     let membership = Membership::of(observed);
     let current = recorded_mode(observed, membership.as_ref()).unwrap_or(goal);
     // Initial members derive their IDs from their peer URLs, so the scheme is fixed during bootstrap.
@@ -88,12 +88,11 @@ fn recorded_mode(observed: &Observed, membership: Option<&Membership<'_>>) -> Op
         membership
             .map_or_else(|| !observed.is_reservation(name), |membership| membership.member(name).is_some())
     };
-    let volumes = observed
+    let in_use = assess(observed)
         .volumes()
-        .filter(|(name, volume)| is_member(name) && !volume.is_terminating() && !volume.is_lost());
-    let in_use = volumes
-        .filter_map(|(_, volume)| volume.annotations.as_ref())
-        .filter(|annotations| observed.is_in_use(annotations));
+        .filter(|found| found.role.is_in_use() && is_member(found.name))
+        .filter(|found| !found.volume.is_terminating() && !found.volume.is_lost())
+        .filter_map(|found| found.annotations());
     let running = || observed.pods().map(|(_, pod)| pod.settings.tls().mode);
     match in_use.map(|annotations| annotations.tls).max() {
         None => running().max(),

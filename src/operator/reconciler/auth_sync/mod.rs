@@ -14,6 +14,7 @@ use kvorum_api::{AuthSpec, AuthStatus, PasswordSecretRef, Protection};
 use kvorum_client::{Client, Credential};
 use kvorum_core::recovery::Epoch;
 use kvorum_core::types::ClusterId;
+use kvorum_planner::assess::assess;
 use kvorum_planner::auth::{self, AuthView, Store};
 use kvorum_planner::observed::Observed;
 use kvorum_proto::etcdserverpb as pb;
@@ -196,7 +197,7 @@ impl<P: Platform> AuthSync<'_, P> {
 
 fn changes(observed: &Observed, store: &Store) -> Vec<auth::Change> {
     // A resource that was recreated with auth disabled never gets `status.auth`. The store marks what to remove.
-    let adopted = observed.spec.disable.contains(&Protection::Auth).then(|| AuthStatus {
+    let adopted = assess(observed).protections().disabled.contains(&Protection::Auth).then(|| AuthStatus {
         enabled: store.enabled,
         root_password_secret_ref: PasswordSecretRef::new(auth::root_secret_name(&observed.cluster.name)),
         users: Vec::new(),

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use kvorum_api::{AuthMethod, AuthUser, PasswordSecretRef};
 use kvorum_client::{Credential, CredentialHashes, ServiceRole};
 use kvorum_core::text::decode;
+use kvorum_planner::assess::assess;
 use kvorum_planner::auth::{self, BACKUP_KEY, HASHES_KEY, OPERATOR_KEY};
 use kvorum_planner::connection::import_source;
 use kvorum_planner::observed::Observed;
@@ -42,7 +43,7 @@ impl<P: Platform> AuthSync<'_, P> {
             let stored = data.contains_key(HASHES_KEY).then_some(is_stored);
             let mut lines = hashes.split_inclusive('\n');
             let listed = lines.find(|line| line.starts_with(CredentialHashes::DECLARED_USERS));
-            let users = match observed.spec.paused {
+            let users = match assess(observed).is_paused() {
                 true => listed.map(str::to_owned),
                 false => auth::users_to_admit(observed, listed.is_some(), is_synced)
                     .map(|names| CredentialHashes::declared_users_line(&names)),
@@ -112,7 +113,7 @@ impl<P: Platform> AuthSync<'_, P> {
         let previous = self.platform.read_secret(name).await.map_err(describe)?;
         let mut data = previous.as_ref().map(|secret| secret.data.clone()).unwrap_or_default();
         complete(&mut data);
-        let is_read_only = observed.spec.paused || observed.deleting;
+        let is_read_only = assess(observed).is_paused() || observed.deleting;
         if previous.as_ref().is_some_and(|secret| secret.data == data && (is_read_only || !secret.managed)) {
             return Ok(data);
         }

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kvorum_api::{DefaultTls, Protection};
-use kvorum_planner::observed::{Protections, RestoreRecord, VolumeAnnotations};
+use kvorum_planner::observed::{ProtectionRecord, RestoreRecord, VolumeAnnotations};
 use kvorum_planner::tls::TlsMode;
 
 const OWNER: &str = "kvorum.dev/owner-uid";
@@ -96,7 +96,7 @@ pub fn parse_annotations(
         token: annotations.get(TOKEN).cloned(),
         quarantined: read(annotations, QUARANTINED, "a timestamp, or absent", |text| text.parse().ok())?,
         tls,
-        protections: Protections { sections: sections.unwrap_or_default(), ..protections },
+        protections: ProtectionRecord { sections: sections.unwrap_or_default(), ..protections },
         origin: annotations.get(ORIGIN).cloned(),
         copied_from: annotations.get(COPIED_FROM).cloned(),
         restore: RestoreRecord {
@@ -128,10 +128,10 @@ fn format_tls(annotations: &VolumeAnnotations) -> Option<String> {
     (!annotations.tls.is_off() || words.len() > 1).then(|| words.join(","))
 }
 
-fn parse_tls(text: &str) -> Option<(TlsMode, Protections)> {
+fn parse_tls(text: &str) -> Option<(TlsMode, ProtectionRecord)> {
     let mut words = text.split(',');
     let mode = serde_json::from_value(words.next()?.into()).ok()?;
-    let mut protections = Protections::default();
+    let mut protections = ProtectionRecord::default();
     for word in words {
         match word {
             "Mutual" => protections.default_tls = Some(DefaultTls::Mutual),

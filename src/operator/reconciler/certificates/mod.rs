@@ -25,6 +25,7 @@ use futures::future::join_all;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kvorum_api::{CertificateStatus, ConditionReason};
+use kvorum_planner::assess::assess;
 use kvorum_planner::names::MemberName;
 use kvorum_planner::observed::Observed;
 use kvorum_planner::tls::{TlsFault, TlsView, is_in_use, member_secret_name};
@@ -82,7 +83,7 @@ impl Certificates {
         if !is_in_use(observed) {
             return TlsView::default();
         }
-        let spec = observed.spec.tls.clone().unwrap_or_default();
+        let spec = assess(observed).protections().tls().unwrap_or_default().into_owned();
         let now = observed.now.as_second();
         let context = Context { platform, leader_lease, observed, spec, now: now + CLOCK_LAG_SECONDS };
         let mut faults = Faults::default();
@@ -95,9 +96,9 @@ impl Certificates {
         let is_valid = |deployment: &Deployment| {
             Role::ALL.iter().all(|role| deployment.bundle(*role).verify(role.usages(), context.now).is_ok())
         };
-        let is_read_only = observed.spec.paused || observed.deleting;
-        let is_frozen =
-            is_read_only || (observed.spec.tls.is_none() && deployment.as_ref().is_some_and(is_valid));
+        let is_read_only = assess(observed).is_paused() || observed.deleting;
+        let is_frozen = is_read_only
+            || (!assess(observed).protections().has_tls() && deployment.as_ref().is_some_and(is_valid));
         // The endpoints in the client Secret change their scheme while TLS is being turned off.
         if is_frozen
             && !is_read_only

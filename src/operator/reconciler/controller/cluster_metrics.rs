@@ -11,6 +11,7 @@ use kvorum_telemetry::metrics::Description;
 use parking_lot::Mutex;
 
 use crate::reconcile::Reconciliation;
+use kvorum_planner::assess::assess;
 
 /// The samples by namespace and cluster name. Clones share them.
 #[derive(Clone, Default)]
@@ -96,7 +97,7 @@ impl ClusterMetrics {
             .observed
             .running()
             .map(|(name, member)| (name.to_string(), member.applied.0, member.last.0));
-        let issued = reconcile.observed.spec.tls.as_ref().filter(|tls| tls.secrets.is_none());
+        let issued = assess(&reconcile.observed).protections().tls().filter(|tls| tls.secrets.is_none());
         let sample = Sample {
             validity_days: issued.map(|tls| tls.certificate_validity_days),
             conditions: status

@@ -2,6 +2,7 @@
 
 use kvorum_api::EtcdDiscovery;
 use kvorum_client::{Client, Error, Names, Tls};
+use kvorum_planner::assess::assess;
 use kvorum_planner::observed::{Observed, TokenState};
 use tokio::time::timeout;
 
@@ -13,7 +14,7 @@ const KEY_NOT_FOUND: u64 = 100;
 impl Members {
     /// Returns the state of the discovery token, or `None` if the cluster has none or is bootstrapped.
     pub async fn token(&self, observed: &Observed) -> Option<TokenState> {
-        let discovery = observed.spec.bootstrap.discovery.as_ref()?;
+        let discovery = &assess(observed).bootstrap().discovery?;
         if observed.cluster_id().is_some() {
             return None;
         }

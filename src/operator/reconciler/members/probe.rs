@@ -7,6 +7,7 @@ use jiff::Timestamp;
 use kvorum_client::{Client, Consistency, Error, ErrorKind, MemberState, Observation, ServerState};
 use kvorum_core::reason::ReasonCode;
 use kvorum_core::types::{ClusterId, LogIndex, MemberId};
+use kvorum_planner::assess::assess;
 use kvorum_planner::names::MemberName;
 use kvorum_planner::observed::{
     Guard, Member, MemberSpace, Observed, Probe, ProbeError, ProbeErrorKind, Response, RunningStatus,
@@ -22,16 +23,19 @@ const RELEASE_TIMEOUT: Duration = Duration::from_millis(500);
 const TIMED_OUT: &str = "request timed out";
 
 impl Members {
-    /// Queries every member that has an address. Returns `observed` with these results in place of any earlier ones.
+    /// Queries every member that has an address, except stray Pods. Returns `observed` with these results in place of any earlier ones.
     pub(crate) async fn probe(&self, mut observed: Box<Observed>) -> Box<Observed> {
         self.retain(&observed.members.values().filter_map(Member::client_url).collect::<Vec<_>>());
         (observed.links, observed.compared) = (None, None);
         observed.measured.clear();
-        join_all(observed.members.values_mut().map(async |member| {
+        let assessment = assess(&observed);
+        let strays =
+            Vec::from_iter(observed.members.keys().filter(|name| assessment.has_stray_pod(name)).cloned());
+        join_all(observed.members.iter_mut().map(async |(name, member)| {
             member.state = Probe::NotAsked;
             member.status = match member.client_url() {
-                Some(url) => Probe::of(self.query(url).await, Timestamp::now()),
-                None => Probe::NotAsked,
+                Some(url) if !strays.contains(name) => Probe::of(self.query(url).await, Timestamp::now()),
+                _ => Probe::NotAsked,
             };
         }))
         .await;

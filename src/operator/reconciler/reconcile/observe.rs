@@ -44,7 +44,7 @@ impl<P: Platform> Observer<'_, P> {
     ) -> Result<Box<Observation<P::Found>>, PlatformError> {
         let (platform, members) = (self.auth.platform, self.auth.members);
         let (observed, found) = Box::pin(platform.observe()).await?;
-        let observed = prepare(observed);
+        let observed = with_https(Box::new(observed));
         members.set_tls(self.certificates.connector(platform, &observed).await);
         self.auth.load_credential(&observed).await;
         let mut observed = self.notify_if_slow(Box::pin(members.probe(observed))).await;
@@ -73,13 +73,8 @@ impl<P: Platform> Observer<'_, P> {
     }
 }
 
-/// Applies the planner's views. The result is boxed, because each copy would enlarge the stack frame of a future.
-fn prepare(observed: Observed) -> Box<Observed> {
-    Box::new(with_https(kvorum_planner::prepare(observed)))
-}
-
-/// Switches the addresses of members with TLS to `https`.
-fn with_https(mut observed: Observed) -> Observed {
+/// Switches the addresses of members with TLS to `https`. The box keeps the stack frame of the future small.
+fn with_https(mut observed: Box<Observed>) -> Box<Observed> {
     let pods = observed.members.values_mut().filter_map(|member| member.pod.as_mut());
     for pod in pods.filter(|pod| !pod.settings.tls().mode.is_off()) {
         pod.client_url = pod.client_url.as_ref().map(|url| url.replacen("http://", "https://", 1));

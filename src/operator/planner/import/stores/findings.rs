@@ -3,9 +3,9 @@
 use kvorum_api::{RestoreBootstrap, StoreCheck, StoreListing};
 use serde_json::json;
 
+use crate::assess::{Origin, VolumeRole, assess};
 use crate::helper::short_hash;
 use crate::import::point::fixed_point;
-use crate::import::view::is_listed;
 use crate::observed::import::StandbyPhase;
 use crate::observed::{DataFault, Observed, Response, Schedule};
 
@@ -22,9 +22,8 @@ pub(crate) enum Purpose {
 
 /// Returns `None` if the stores do not matter now.
 pub(crate) fn purpose(observed: &Observed) -> Option<Purpose> {
-    let bootstrap = &observed.spec.bootstrap;
     let is_optional = optional_source(observed).is_some();
-    let has_fixed_source = bootstrap.imports_data() && !is_optional;
+    let has_fixed_source = assess(observed).origin().imports_data() && !is_optional;
     if has_fixed_source || observed.deleting || observed.current_restore().is_some() {
         return None;
     }
@@ -45,8 +44,9 @@ pub(crate) fn purpose(observed: &Observed) -> Option<Purpose> {
 
 /// Returns the source if it has `ifAvailable`, and a listing can show whether it has a backup.
 pub(super) fn optional_source(observed: &Observed) -> Option<&RestoreBootstrap> {
-    let restore = observed.spec.bootstrap.restore.as_ref().or(observed.ignored_restore.as_deref());
-    restore.filter(|restore| restore.if_available && is_listed(restore))
+    let restore = observed.spec.bootstrap.restore.as_ref()?;
+    (restore.if_available && Origin::is_listed(restore) && !observed.is_replacing_in_place())
+        .then_some(restore)
 }
 
 /// Returns whether this resource has never served, and a member has read each volume that it adopted and found it
@@ -56,11 +56,10 @@ fn has_only_empty_volumes(observed: &Observed) -> bool {
     if !is_new || !observed.owns_data() || observed.is_fenced() {
         return false;
     }
-    let volumes = observed
+    let volumes = assess(observed)
         .volumes()
-        .filter(|(_, volume)| volume.annotations.as_ref().is_none_or(|annotations| !annotations.retired));
-    let mut volumes = volumes.filter(|(name, _)| !observed.awaits_member_id(name));
-    volumes.all(|(name, _)| {
+        .filter(|found| found.role.is_active() && found.role != VolumeRole::Reserved);
+    volumes.map(|found| found.name).all(|name| {
         let member = observed.member(name);
         let is_empty = match member.status.value() {
             Some(Response::Held { position, .. }) => position.is_intact() && position.member_id.is_empty(),

@@ -28,7 +28,8 @@ pub(super) use self::findings::{offered_history, select};
 pub(crate) use self::refusal::StoreRefusal;
 use super::command::JobRequest;
 use super::decision::{Action, is_stopped};
-use super::{point, record, view};
+use super::{point, record};
+use crate::assess::{Origin, assess};
 use crate::backup::whole_seconds;
 use crate::condition::bounded;
 use crate::helper::{HelperReason, JobState};
@@ -103,14 +104,14 @@ pub fn decide(observed: &Observed) -> Decision {
     if decision.is_active || discards || (previous.is_some() && is_unfinished) {
         decision.status = Some(check);
     }
-    if observed.spec.paused {
+    if assess(observed).is_paused() {
         decision.actions.clear();
     }
     decision
 }
 
 fn must_discard(observed: &Observed, purpose: Option<Purpose>, check: &StoreCheck) -> bool {
-    if observed.spec.paused || observed.deleting || observed.current_restore().is_some() {
+    if assess(observed).is_paused() || observed.deleting || observed.current_restore().is_some() {
         return false;
     }
     // A job that still runs could complete the restore.
@@ -152,7 +153,7 @@ fn advance(observed: &Observed, purpose: Purpose, check: &mut StoreCheck, decisi
     if observed.schedules.is_ok() || check.confirmed {
         let has_backup = Findings::of(observed, purpose, check).has_backup;
         check.has_backup = has_backup;
-        check.source_key = optional_source(observed).map(view::source_key);
+        check.source_key = optional_source(observed).map(Origin::key_of);
     }
 }
 

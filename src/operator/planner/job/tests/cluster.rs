@@ -154,7 +154,6 @@ impl World {
             }
             observed.set_response(name.clone(), Response::Running(member));
         }
-        let mut observed = crate::prepare(observed);
         let phase = self.serving().map(|generation| self.phases[&generation]);
         let is_read = observed.may_be_standby();
         let view = &mut observed.import;

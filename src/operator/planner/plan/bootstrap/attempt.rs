@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use kvorum_api::{Bootstrap, DiscoveryBootstrap, Founding, Leave, OperationKind, SrvBootstrap};
 
+use crate::assess::assess;
 use crate::effective::EffectiveSpec;
 use crate::names::MemberName;
 use crate::observed::{BootstrapStage, Observed};
@@ -74,11 +75,8 @@ fn is_of_earlier_attempt(observed: &Observed, name: &MemberName, attempt: u32) -
 
 /// Returns the highest attempt number in the status or on the volumes.
 fn latest_attempt(observed: &Observed) -> u32 {
-    let annotated = observed
-        .annotations()
-        .filter(|(_, annotations)| annotations.owner == observed.cluster.uid)
-        .map(|(_, annotations)| annotations.attempt)
-        .max();
+    let own = assess(observed).volumes().filter(|found| found.is_own);
+    let annotated = own.filter_map(|found| Some(found.annotations()?.attempt)).max();
     let published = observed.memory().bootstrap.map_or(0, |founding| founding.attempt);
     annotated.unwrap_or(0).max(u32::try_from(published).unwrap_or(0))
 }
@@ -167,7 +165,7 @@ pub(crate) fn bootstrap_status(
 
 /// Returns the ID of the member's data directory that last got a grant, from its volume or the status.
 pub(super) fn granted_directory(observed: &Observed, name: &MemberName) -> Option<String> {
-    let annotated = observed.member(name).annotations().and_then(|annotations| annotations.grant.clone());
+    let annotated = assess(observed).grant(name).cloned();
     let text = name.to_string();
     let recorded = || {
         let founding = observed.memory().bootstrap?;

@@ -3,6 +3,7 @@
 use kvorum_api::OperationKind;
 
 use super::attempt::{Attempt, granted_directory};
+use crate::assess::assess;
 use crate::effective::EffectiveSpec;
 use crate::names::MemberName;
 use crate::observed::{Observed, PodState};
@@ -32,7 +33,7 @@ pub(super) fn shrink(effective: &EffectiveSpec, observed: &Observed, attempt: &A
     let runs = |name: &MemberName| observed.pod(name).is_some_and(|pod| pod.state == PodState::Running);
     let starts_over = effective.replicas < names.len()
         && attempt.way == PeerDiscovery::List
-        && observed.volumes().any(|(_, volume)| volume.claim.is_some())
+        && assess(observed).volumes().any(|found| found.role.is_active() && found.volume.claim.is_some())
         && !names.iter().all(runs)
         && names.iter().all(|name| granted_directory(observed, name).is_none());
     if !starts_over {

@@ -18,6 +18,7 @@ use self::attempt::{Attempt, lost_after_grant};
 use super::action::{act, wait};
 use super::{adoption, data, drift, health, safety};
 use crate::advice::Advice;
+use crate::assess::assess;
 use crate::effective::EffectiveSpec;
 use crate::import::record;
 use crate::names::MemberName;
@@ -154,9 +155,8 @@ fn stop_obsolete(effective: &EffectiveSpec, observed: &Observed, attempt: &Attem
 /// changes that.
 fn has_wrong_mode(observed: &Observed, name: &MemberName) -> bool {
     let annotations = observed.member(name).annotations();
-    let is_wrong = annotations.is_some_and(|annotations| {
-        annotations.restore.is_pending != observed.spec.bootstrap.restore.is_some()
-    });
+    let is_wrong = annotations
+        .is_some_and(|annotations| annotations.restore.is_pending != assess(observed).origin().is_restore());
     is_wrong && observed.pod(name).is_some() && !observed.has_granted()
 }
 
@@ -224,8 +224,7 @@ fn waits_for(observed: &Observed, names: &[MemberName]) -> WaitingOn {
     });
     let pending = || names.iter().find_map(|name| health::slow_start(observed, name));
     failing.or_else(pending).unwrap_or_else(|| {
-        let has_grant =
-            |name| observed.member(name).annotations().is_some_and(|annotations| annotations.grant.is_some());
+        let has_grant = |name| assess(observed).grant(name).is_some();
         let silent: Vec<_> =
             names.iter().filter(|name| observed.member(name).uninitialized().is_none()).cloned().collect();
         let searching = names.iter().find_map(|name| {
@@ -285,13 +284,13 @@ fn start_options(
                 .map_or(0, |last| last + 1)
                 .max(observed.next_ordinal()),
             attempt: attempt.number,
-            grant: previous.and_then(|annotations| annotations.grant.clone()),
+            grant: previous.and(assess(observed).grant(name)).cloned(),
             epoch: Epoch::default(),
             token: None,
             quarantined: None,
             retired: false,
             tls: effective.settings.tls().mode,
-            protections: observed.protections_to_record(),
+            protections: assess(observed).protections_to_record(),
             origin: observed.own_origin(None),
             copied_from: observed.copied_from().map(str::to_owned),
             restore,
@@ -328,14 +327,11 @@ fn two_clusters(observed: &Observed) -> Option<String> {
     if observed.memory().cluster_id.is_some() {
         return None;
     }
-    let volumes =
-        observed.volumes().filter(|(_, volume)| !observed.is_gone(volume) && !volume.is_terminating());
-    let mut ids = volumes.filter_map(|(name, volume)| {
-        let annotations = volume
-            .annotations
-            .as_ref()
-            .filter(|annotations| !annotations.retired && annotations.owner == observed.cluster.uid)?;
-        Some((name, annotations.cluster_id.or_else(|| Some(observed.member(name).running()?.cluster))?))
+    let own = assess(observed).volumes().filter(|found| found.is_own && found.role.is_active());
+    let present = own.filter(|found| !observed.is_gone(found.volume) && !found.volume.is_terminating());
+    let mut ids = present.filter_map(|found| {
+        let reported = || Some(observed.member(found.name).running()?.cluster);
+        Some((found.name, found.annotations()?.cluster_id.or_else(reported)?))
     });
     let (old, old_id) = ids.next()?;
     let (new, new_id) = ids.find(|(_, id)| *id != old_id)?;

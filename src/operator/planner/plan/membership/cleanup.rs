@@ -8,6 +8,7 @@ use kvorum_api::{OperationKind, RetentionPolicy};
 
 use super::choose::Change;
 use super::room;
+use crate::assess::{VolumeRole, assess};
 use crate::effective::EffectiveSpec;
 use crate::names::MemberName;
 use crate::observed::membership::Membership;
@@ -71,7 +72,8 @@ fn retention(
     volume: &Volume,
 ) -> Option<RetentionPolicy> {
     let annotations = volume.annotations.as_ref()?;
-    let predates_recovery = observed.is_of_earlier_epoch(annotations);
+    let role = assess(observed).role(name)?;
+    let predates_recovery = role == VolumeRole::EarlierEpoch;
     // Until a recovered cluster has all its members, an older volume may be needed for another recovery.
     let recovery = observed.memory().recovery.and_then(|recovery| recovery.history.last());
     let has_recovered = recovery.is_none_or(|recovery| recovery.whole_at.is_some());
@@ -82,7 +84,7 @@ fn retention(
     } else {
         effective.retention.on_scale_in
     };
-    (observed.is_in_use(annotations) || (predates_recovery && has_recovered)).then_some(policy)
+    (role.is_in_use() || (predates_recovery && has_recovered)).then_some(policy)
 }
 
 /// Returns the operation that a cleanup is reported under. The cleanup of a scale-in can outlast the start of the next

@@ -14,6 +14,7 @@
 use jiff::SignedDuration;
 use kvorum_api::OperationKind;
 
+use crate::assess::{AssessedVolume, VolumeRole, assess};
 use crate::effective::EffectiveSpec;
 use crate::names::MemberName;
 use crate::observed::membership::{ListedMember, Membership, outdated};
@@ -265,7 +266,9 @@ fn describe_missing_room(
     let observed = membership.observed;
     let lacks_volume = cause.contains("PVC");
     let mut parts = vec![cause];
-    for (former, volume) in observed.volumes() {
+    // A restore in place that is canceled returns to the replaced volumes.
+    let deletable = assess(observed).volumes().filter(|found| found.role != VolumeRole::Replaced);
+    for AssessedVolume { name: former, volume, .. } in deletable {
         if lacks_volume && former != name && membership.member(former).is_none() && !volume.is_terminating() {
             let state = if volume.is_quarantined() { "quarantined" } else { "retained" };
             parts.push(format!(

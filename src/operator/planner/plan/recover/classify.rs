@@ -12,6 +12,7 @@ use kvorum_core::types::{LogIndex, Term};
 
 use super::super::safety::quorum;
 use super::record::{has_epoch_changed, is_managed, may_not_sync};
+use crate::assess::{VolumeRole, assess};
 use crate::effective::EffectiveSpec;
 use crate::names::MemberName;
 use crate::observed::{DataFault, Member, Observed, PodState, Response, VolumeAnnotations};
@@ -99,8 +100,7 @@ impl<'a> Members<'a> {
                 || observed.adoption_obstacle().is_some_and(|obstacle| obstacle.doubts_volumes()),
         };
         if has_epoch_changed(observed) {
-            let later =
-                annotated_members(observed, BTreeSet::new(), |annotations| observed.is_in_use(annotations));
+            let later = annotated_members(observed, BTreeSet::new(), VolumeRole::is_in_use);
             if !later.is_empty() {
                 return members(later, None);
             }
@@ -108,9 +108,7 @@ impl<'a> Members<'a> {
         let recorded = observed.memory().recovery.and_then(|status| status.membership.as_ref());
         let last = match recorded {
             Some(recorded) => recorded_members(recorded, observed),
-            None => annotated_members(observed, last_voters(observed), |annotations| {
-                observed.is_in_use(annotations)
-            }),
+            None => annotated_members(observed, last_voters(observed), VolumeRole::is_in_use),
         };
         let last = members(last, recorded);
         let is_named = |member: &Classified<'_>| {
@@ -119,9 +117,7 @@ impl<'a> Members<'a> {
         if !last.all_lost() || last.all.iter().any(is_named) {
             return last;
         }
-        let earlier = annotated_members(observed, BTreeSet::new(), |annotations| {
-            observed.is_of_earlier_epoch(annotations)
-        });
+        let earlier = annotated_members(observed, BTreeSet::new(), |role| role == VolumeRole::EarlierEpoch);
         let earlier = members(earlier, None);
         let is_better = !earlier.all_lost() || (last.nothing_left() && !earlier.nothing_left());
         if is_better && !earlier.all.is_empty() { earlier } else { last }
@@ -171,9 +167,10 @@ impl<'a> Members<'a> {
     /// epoch.
     pub(super) fn are_of_earlier_epoch(&self, observed: &Observed) -> bool {
         let remaining = self.all.iter().filter(|member| !member.fate.is_lost());
-        let mut annotated =
-            remaining.filter_map(|member| observed.member(member.name.as_ref()?).annotations()).peekable();
-        annotated.peek().is_some() && annotated.all(|annotations| observed.is_of_earlier_epoch(annotations))
+        let names = remaining.filter_map(|member| member.name.as_ref());
+        let mut annotated = names.filter(|name| observed.member(name).annotations().is_some()).peekable();
+        annotated.peek().is_some()
+            && annotated.all(|name| assess(observed).role(name) == Some(VolumeRole::EarlierEpoch))
     }
 
     /// Returns the inspected volumes of one epoch: the latest that has an intact volume, or else a partly readable
@@ -273,17 +270,13 @@ fn later(survivors: &[Survivor], observed: &Observed) -> Vec<Survivor> {
 fn unrecorded(recorded: &RecordedMembership, observed: &Observed) -> BTreeSet<String> {
     let known: BTreeSet<_> =
         recorded.voters.iter().chain(&recorded.learners).map(|member| &*member.name).collect();
-    let in_use = observed.annotations().filter(|(name, annotations)| {
-        !observed.awaits_member_id(name)
-            && annotations.cluster_id.is_some()
-            && observed.is_in_use(annotations)
-    });
+    let in_use = assess(observed).annotated(|role| role == VolumeRole::Member);
     in_use.map(|(name, _)| name.to_string()).filter(|name| !known.contains(name.as_str())).collect()
 }
 
 /// PVCs are annotated after the status is written. If one knows of later members, the status comes from a backup.
 fn is_outdated(recorded: &RecordedMembership, observed: &Observed) -> bool {
-    let in_use = observed.annotations().filter(|(_, annotations)| observed.is_in_use(annotations));
+    let in_use = assess(observed).in_use();
     let latest = in_use.map(|(_, annotations)| annotations.next_ordinal).max();
     latest.is_some_and(|latest| latest > u32::try_from(recorded.next_ordinal).unwrap_or_default())
 }
@@ -308,10 +301,10 @@ fn recorded_members(recorded: &RecordedMembership, observed: &Observed) -> Vec<R
     });
     let mut members: Vec<_> = named.collect();
     // A learner receives data, and its PVC gets the member ID, before the record lists it.
-    for (name, annotations) in member_annotations(observed) {
+    for (name, annotations) in member_annotations(observed, VolumeRole::is_in_use) {
         let is_learner = annotations.cluster_id.is_some() && !annotations.voters.contains(&name.ordinal());
         let is_listed = members.iter().any(|(known, ..)| known.as_ref() == Some(name));
-        if is_learner && !is_listed && observed.is_in_use(annotations) {
+        if is_learner && !is_listed {
             let id = annotations.member_id.map(|id| id.to_string()).unwrap_or_default();
             members.push((Some(name.clone()), name.to_string(), id, false));
         }
@@ -319,9 +312,12 @@ fn recorded_members(recorded: &RecordedMembership, observed: &Observed) -> Vec<R
     members
 }
 
-/// Returns the annotations of all PVCs except those of reservations.
-fn member_annotations(observed: &Observed) -> impl Iterator<Item = (&MemberName, &VolumeAnnotations)> {
-    observed.annotations().filter(|(name, _)| !observed.is_reservation(name))
+/// Returns the annotations of the PVCs with the selected roles, except those of reservations.
+fn member_annotations(
+    observed: &Observed,
+    is_selected: fn(VolumeRole) -> bool,
+) -> impl Iterator<Item = (&MemberName, &VolumeAnnotations)> {
+    assess(observed).annotated(is_selected).filter(|(name, _)| !observed.is_reservation(name))
 }
 
 fn last_voters(observed: &Observed) -> BTreeSet<MemberName> {
@@ -337,10 +333,9 @@ fn last_voters(observed: &Observed) -> BTreeSet<MemberName> {
 fn annotated_members(
     observed: &Observed,
     mut voters: BTreeSet<MemberName>,
-    is_selected: impl Fn(&VolumeAnnotations) -> bool,
+    is_selected: fn(VolumeRole) -> bool,
 ) -> Vec<Remembered> {
-    let selected: BTreeMap<_, _> =
-        member_annotations(observed).filter(|(_, annotations)| is_selected(annotations)).collect();
+    let selected: BTreeMap<_, _> = member_annotations(observed, is_selected).collect();
     voters.extend(
         selected
             .values()
@@ -391,7 +386,7 @@ fn fate<'a>(effective: &EffectiveSpec, observed: &'a Observed, name: &MemberName
 
 fn classify_by_evidence<'a>(observed: &'a Observed, name: &MemberName, id: &str) -> Fate<'a> {
     let member = observed.member(name);
-    if member.annotations().is_some_and(|annotations| annotations.retired) {
+    if assess(observed).role(name).is_some_and(|role| !role.is_active()) {
         return Fate::Retired;
     }
     if let Some(fate) = classify_by_response(member, id) {

@@ -23,7 +23,6 @@
 //! If the user recovers with kvorumctl, the operator continues with the volume that has the later epoch.
 
 mod backups;
-mod discard;
 mod rebuild;
 mod fence;
 mod approve;
@@ -41,11 +40,12 @@ pub(super) use self::stalled::explain;
 
 use self::classify::{Members, Window};
 use self::stage::wait_at;
-use super::restart;
+use super::action::wait;
+use super::{discard, restart};
 use crate::advice::Advice;
 use crate::effective::EffectiveSpec;
 use crate::observed::Observed;
-use crate::reason::{RecoveryStage, WaitingOn};
+use crate::reason::{Reason, RecoveryStage, WaitingOn};
 use crate::step::{Plan, Step};
 use kvorum_api::{OperationKind, RecoveryPolicy};
 use kvorum_core::recovery;
@@ -60,7 +60,7 @@ pub(super) fn plan(effective: &EffectiveSpec, observed: &Observed) -> Plan {
     // The user may also discard a volume that is partly readable.
     let is_intact = !members.all.is_empty() && !members.all_lost();
     if members.nothing_left() || (!is_intact && observed.is_data_loss_confirmed()) {
-        return discard::discard_if_confirmed(observed, &members);
+        return discard_if_confirmed(observed, &members);
     }
     if members.all.is_empty() || (is_bootstrapping && !observed.is_fenced()) {
         return restart::without_list(effective, observed);
@@ -108,6 +108,21 @@ pub(super) fn plan(effective: &EffectiveSpec, observed: &Observed) -> Plan {
             wait_at(&members, stage, advice.into(), None)
         }
     }
+}
+
+/// An empty cluster starts only if the user confirms the ID of the lost one.
+fn discard_if_confirmed(observed: &Observed, members: &Members<'_>) -> Plan {
+    if observed.is_data_loss_confirmed()
+        && let Some(plan) = discard::plan(observed, true)
+    {
+        return plan;
+    }
+    let reason = Reason::DataLost { members: members.lost(), voters: members.voters().count() };
+    let Some(cluster) = observed.cluster_id() else {
+        return wait(reason, Some(WaitingOn::Responses), None, None);
+    };
+    let advice = Advice::RestoreOrDiscard { cluster, restore: backups::restore_advice(observed) };
+    wait(reason, Some(advice.into()), Some(OperationKind::Recover), None)
 }
 
 /// Returns whether a rebuild has started.

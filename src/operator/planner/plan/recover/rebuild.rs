@@ -5,6 +5,7 @@ use kvorum_core::recovery::Token;
 
 use super::stage::{is_terminating, wait_for_saved_source};
 use crate::advice::Advice;
+use crate::assess::assess;
 use crate::effective::EffectiveSpec;
 use crate::names::MemberName;
 use crate::observed::{BootstrapStage, Observed, PodState, Response, Volume, VolumeAnnotations};
@@ -119,7 +120,7 @@ fn start_options(
         quarantined: None,
         retired: false,
         tls: effective.settings.tls().mode,
-        protections: observed.protections_to_record(),
+        protections: assess(observed).protections_to_record(),
         // A copy stays one if it refuses the token.
         origin: previous.and_then(|annotations| annotations.origin.clone()),
         copied_from: observed.copied_from().map(str::to_owned),

@@ -16,6 +16,7 @@ use kvorum_api::{KvorumClusterSpec, MembershipMode, RecordedMember, RecordedMemb
 use kvorum_core::recovery::Config;
 
 use crate::arguments::names;
+use crate::assess::assess;
 use crate::effective::EffectiveSpec;
 use crate::names::MemberName;
 use crate::observed::membership::Membership;
@@ -122,7 +123,7 @@ pub(crate) fn record_change(observed: &Observed, status: &mut RecoveryStatus) {
 
 /// Returns whether the log has more voters than any PVC knows of, as it does if the PVCs come from an older export.
 fn has_outgrown_annotations(observed: &Observed, config: &Config) -> bool {
-    let in_use = observed.annotations().filter(|(_, annotations)| observed.is_in_use(annotations));
+    let in_use = assess(observed).in_use();
     let known = in_use.map(|(_, annotations)| annotations.voters.len()).max();
     // Fenced volumes are planned from their logs alone.
     known.is_some_and(|known| config.voters.len() > known) && !observed.is_fenced()

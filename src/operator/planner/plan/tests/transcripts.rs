@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use super::model::stores::{Namespace, Store};
 use super::model::{VolumeFault, World};
 use super::stores::{at_revision, restored};
+use crate::assess::{VolumeRole, assess};
 use crate::import::Action;
 use crate::names::MemberName;
 use crate::observed::{Observed, PodState, Response};
@@ -198,11 +199,11 @@ fn describe_member(observed: &Observed, name: &MemberName) -> String {
         Some(PodState::Terminated { .. }) => "Pod terminated",
         Some(PodState::Stopping) => "Pod terminating",
     };
+    let role = assess(observed).role(name);
     let volume = match observed.volume(name) {
         None => Some("no volume"),
-        Some(volume) if volume.annotations.as_ref().is_some_and(|annotations| annotations.retired) => {
-            Some("volume retired")
-        }
+        Some(_) if role.is_some_and(VolumeRole::is_retired) => Some("volume retired"),
+        Some(_) if role == Some(VolumeRole::Replaced) => Some("volume replaced"),
         Some(volume) if volume.is_terminating() => Some("volume terminating"),
         Some(volume) if observed.lost_node_of(volume).is_some() => Some("node gone"),
         Some(volume) if observed.closed_node_of(volume).is_some() => Some("node cordoned"),

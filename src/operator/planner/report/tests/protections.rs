@@ -10,7 +10,7 @@ fn a_disabled_protection_is_shown_without_a_warning_until_it_returns() {
     let mut reconcile = |has_policy: bool| {
         stored.spec.network_policy = has_policy.then(Default::default);
         stored.spec.disable = Vec::from_iter((!has_policy).then_some(Protection::NetworkPolicy));
-        let report = report_of(&crate::protection::view(stored.clone()));
+        let report = report_of(&stored);
         assert!(
             report.warnings(&stored.last_status).iter().all(|event| !event.note.contains("networkPolicy"))
         );

@@ -1,10 +1,11 @@
 //! Objects that another program has created or restored: stray Pods, copied PVCs, and charts that cannot see the cluster.
 
 use super::*;
+use crate::VolumeAnnotations;
+use crate::assess::assess;
 use crate::import::role::succeeded;
 use crate::observed::{BackupSource, Volume};
 use crate::step::Step;
-use crate::{VolumeAnnotations, retired};
 
 fn step(observed: &Observed) -> Step {
     plan(&EffectiveSpec::of(observed), observed, &[]).step
@@ -36,7 +37,8 @@ fn a_pod_on_a_retired_volume_is_stopped_and_causes_no_split() {
     let mut observed = running();
     let stray = add_other_cluster(&mut observed);
     observed.volume_mut(&stray).unwrap().annotations.as_mut().unwrap().retired = true;
-    let mut observed = retired::view(observed);
+    assert!(assess(&observed).has_stray_pod(&stray));
+    observed.member_mut(&stray).status = Probe::NotAsked;
     assert_eq!(step(&observed), Step::Stop { member: stray.clone() });
     let status = report_of(&observed).status;
     assert_eq!(status.cluster_id.as_deref(), Some("c1"));
@@ -54,7 +56,7 @@ fn a_pod_on_a_volume_that_is_not_retired_is_left_to_the_user() {
     let other = observed.member(&stray).clone();
     let own = observed.members.insert(first, other).unwrap();
     observed.members.insert(stray, own);
-    let observed = retired::view(observed);
+    assert!(observed.members.keys().all(|name| !assess(&observed).has_stray_pod(name)));
     assert_eq!(step(&observed), Step::Nothing);
     assert_eq!(report_of(&observed).status.phase, Some(kvorum_api::Phase::Refused));
     assert_eq!(
@@ -85,7 +87,7 @@ fn a_copy_stays_a_copy_on_new_volumes() {
     observed.members = Member::join([], [(observed.member_name(3), Volume::usable(Some(inherited)))]);
     assert_eq!(VolumeAnnotations::unknown(&observed).copied_from.as_deref(), Some("original/db"));
     assert_eq!(command(&observed), "kubectl kvorum restore db --in-place --backup=b --copy -n prod");
-    assert_eq!(succeeded(&observed, &observed.spec).as_deref(), Some("prod/db"));
+    assert_eq!(succeeded(&observed).as_deref(), Some("prod/db"));
 }
 
 #[test]

@@ -7,6 +7,7 @@ use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Service};
 use kube::ResourceExt;
 use kube::api::{DeleteParams, Patch, Preconditions};
 use kvorum_api::{KvorumCluster, RetentionPolicy};
+use kvorum_planner::assess::assess;
 use kvorum_planner::effective::EffectiveSpec;
 use kvorum_planner::names::{MemberName, RESTART, discovery_name};
 use kvorum_planner::observed::{Observed, VolumeAnnotations};
@@ -424,10 +425,9 @@ impl Kubernetes {
         if policy == RetentionPolicy::Retain {
             return Ok(());
         }
-        let owned = found.claims.iter().filter(|(member, _)| {
-            let annotations = observed.member(member).annotations();
-            annotations.is_some_and(|annotations| annotations.owner == observed.cluster.uid)
-        });
+        let own =
+            Vec::from_iter(assess(observed).volumes().filter(|found| found.is_own).map(|found| found.name));
+        let owned = found.claims.iter().filter(|(member, _)| own.contains(member));
         let deletions = owned.map(|(member, claim)| self.delete(claim, format!("delete PVC {member}")));
         try_join_all(deletions).await.map(drop)
     }
@@ -435,8 +435,7 @@ impl Kubernetes {
     /// Removes the finalizer from a deleted KvorumCluster once its cleanup is complete.
     pub(super) async fn remove_finalizer_if_done(&self, observed: &Observed) -> Result<(), PlatformError> {
         let retains_pvcs = observed.spec.storage.retention.on_delete == RetentionPolicy::Retain;
-        let has_pvcs_to_delete = !retains_pvcs
-            && observed.annotations().any(|(_, annotations)| annotations.owner == observed.cluster.uid);
+        let has_pvcs_to_delete = !retains_pvcs && assess(observed).volumes().any(|found| found.is_own);
         let is_done = observed.orphaning || (!has_pvcs_to_delete && !observed.has_pods());
         if !observed.deleting || !is_done {
             return Ok(());

@@ -171,7 +171,7 @@ impl World {
         key.put((
             volume.is_annotated,
             annotations.owner == self.uid,
-            annotations.owner == crate::observed::previous::UNKNOWN_OWNER,
+            annotations.owner == crate::assess::previous::UNKNOWN_OWNER,
         ));
         // Removed voters count too, because the operator has work to do while the annotations list them.
         let mut voters: Vec<_> = annotations.voters.iter().map(|ordinal| ranks.ordinal(*ordinal)).collect();

@@ -13,6 +13,7 @@ use kvorum_core::verdict::Cause;
 
 use super::shared::Shared;
 use super::{LAST, SETTLED_AFTER, VolumeFault, World, WorldPod, WorldVolume, node_of};
+use crate::assess::assess;
 use crate::names::MemberName;
 use crate::observed::{
     BootstrapStage, DataFault, Guard, Identity, Links, Listed, Measured, Member, MemberList, MemberPod,
@@ -121,14 +122,9 @@ impl World {
         let mut observed = Observed {
             schedules: Ok(Vec::new()),
             declared_storage: None,
-            default_tls: None,
-            protections: Default::default(),
-            omitted_protections: Default::default(),
             largest_prefixes: None,
             tenants: Default::default(),
             backups: Default::default(),
-            replaced_volumes: Default::default(),
-            ignored_restore: None,
             topology: Default::default(),
             orphaning: false,
             client_endpoint_ready: None,
@@ -159,7 +155,9 @@ impl World {
             auth: Default::default(),
             connection_secrets: Default::default(),
         };
-        for (name, pod) in self.pods.iter().filter(|(_, pod)| pod.state == PodState::Running) {
+        let is_asked =
+            |name, pod: &WorldPod| pod.state == PodState::Running && !assess(&observed).has_stray_pod(name);
+        for (name, pod) in Vec::from_iter(self.pods.iter().filter(|(name, pod)| is_asked(name, pod))) {
             let member = observed.member_mut(name);
             member.status = self.probe_status(name);
             member.state = self.probe_state(name, pod);
@@ -167,7 +165,7 @@ impl World {
         self.observe_volumes(&mut observed);
         self.observe_site(&mut observed);
         self.observe_verification(&mut observed);
-        crate::prepare(observed)
+        observed
     }
 
     fn probe_status(&self, name: &MemberName) -> Probe<Response> {

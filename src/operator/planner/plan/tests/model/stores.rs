@@ -11,6 +11,7 @@ use kvorum_core::transfer::FailureReason;
 use serde_json::{Value, json};
 
 use super::{Look, World};
+use crate::assess::assess;
 use crate::helper::{Failure, HelperReason};
 use crate::import::{Action, Job, JobKind, JobRequest, JobState, Jobs, Standby, StandbyPhase, job_kinds};
 use crate::job::tests::Model;
@@ -168,7 +169,7 @@ impl Namespace {
         if acts && !decision.plan.is_sync() {
             for name in decision.plan.step.starts() {
                 self.standby.remove(name);
-                self.standby.extend(look.seen.spec.bootstrap.imports_data().then(|| name.clone()));
+                self.standby.extend(assess(&look.seen).origin().imports_data().then(|| name.clone()));
             }
             actions = Transfers::decide(&look.seen).actions(&look.seen);
             actions.iter().for_each(|action| self.run(action));
@@ -198,7 +199,7 @@ impl Namespace {
             return;
         }
         assert!(matches!(self.data, Some(Data::Empty | Data::Restored(_))), "Ready with {:?}", self.data);
-        let restore = look.seen.spec.bootstrap.restore.as_ref().filter(|restore| !restore.if_available);
+        let restore = assess(&look.seen).origin().restore().filter(|restore| !restore.if_available);
         let asked = restore.and_then(|restore| restore.to_revision);
         let is_reported = self.world.asked() == Some(NextAction::RestoreInPlace);
         assert!(

@@ -10,8 +10,9 @@ use std::fmt;
 
 use kvorum_core::types::ClusterId;
 
-use super::{Observed, VolumeAnnotations};
+use super::assess;
 use crate::names::MemberName;
+use crate::observed::{Observed, VolumeAnnotations};
 
 /// The owner of a volume that was identified by an inspection. Its peer URLs may be those of a running cluster.
 pub(crate) const UNKNOWN_OWNER: &str = "unknown";
@@ -51,7 +52,7 @@ impl Observed {
     /// Returns whether this resource has bootstrapped or adopted a volume.
     pub(crate) fn owns_data(&self) -> bool {
         self.active_annotations()
-            .any(|annotations| annotations.owner == self.cluster.uid && annotations.cluster_id.is_some())
+            .any(|(_, annotations)| annotations.owner == self.cluster.uid && annotations.cluster_id.is_some())
     }
 
     /// Returns the identified volumes, unless this resource owns data.
@@ -59,9 +60,7 @@ impl Observed {
         if self.owns_data() {
             return Vec::new();
         }
-        self.annotations()
-            .filter(|(_, annotations)| !annotations.retired && annotations.cluster_id.is_some())
-            .collect()
+        self.active_annotations().filter(|(_, annotations)| annotations.cluster_id.is_some()).collect()
     }
 
     /// Returns the cluster that `spec.recovery.source` chooses among the previous volumes.
@@ -88,7 +87,7 @@ impl Observed {
         if volumes.is_empty() || self.list().is_some() || self.copy_origin().is_some() {
             return None;
         }
-        if let Some((name, _)) = volumes.iter().find(|(_, annotations)| !self.is_in_use(annotations)) {
+        if let Some((name, _)) = volumes.iter().find(|(name, _)| !assess(self).is_in_use(name)) {
             return Some(Obstacle::Mixed((*name).clone()));
         }
         // A token shows a recovery that may not have taken effect.

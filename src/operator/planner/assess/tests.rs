@@ -1,9 +1,11 @@
-use kvorum_api::{AuthStatus, KvorumClusterStatus};
+use kvorum_api::{AuthStatus, DefaultTls, KvorumClusterStatus};
 use kvorum_core::types::ClusterId;
 
 use super::*;
 use crate::effective::EffectiveSpec;
-use crate::observed::{Protections, Volume, VolumeAnnotations};
+use crate::names::Addressing;
+use crate::observed::{ProtectionRecord, Volume, VolumeAnnotations};
+use crate::protection::{advise, requested_settings, sections_to_publish};
 use crate::settings::TlsMode;
 use crate::validate::spec_errors;
 
@@ -19,7 +21,7 @@ fn with_volume(mut observed: Observed, tls: TlsMode, protections: &str) -> Obser
         cluster_id: Some(ClusterId(1)),
         voters: [0].into(),
         tls,
-        protections: serde_yaml::from_str::<Protections>(protections).unwrap(),
+        protections: serde_yaml::from_str::<ProtectionRecord>(protections).unwrap(),
         ..VolumeAnnotations::unknown(&observed)
     };
     observed.set_volume(observed.member_name(0), Volume::usable(Some(annotations)));
@@ -32,8 +34,12 @@ fn with_status(observed: Observed, status: &str) -> Observed {
     Observed { last_status: status, ..observed }
 }
 
+fn default_tls(observed: &Observed) -> Option<DefaultTls> {
+    assess(observed).protections().default_tls
+}
+
 fn omitted(observed: Observed) -> Vec<&'static str> {
-    view(observed).omitted_protections.iter().map(|section| section.name()).collect()
+    assess(&observed).protections().omitted.iter().map(|section| section.name()).collect()
 }
 
 #[test]
@@ -46,10 +52,14 @@ fn a_new_cluster_is_closed_unless_it_asks() {
         ("{auth: {}, bootstrap: {plaintext: true}}", Some(DefaultTls::Plaintext)),
         ("{tls: {}, bootstrap: {plaintext: true}}", None),
     ] {
-        let observed = view(resource(spec));
-        assert_eq!(observed.default_tls, expected, "{spec}");
-        assert_eq!(observed.spec.tls.is_some(), expected != Some(DefaultTls::Plaintext), "{spec}");
-        assert!(!observed.spec.paused, "{spec}");
+        let observed = resource(spec);
+        assert_eq!(default_tls(&observed), expected, "{spec}");
+        assert_eq!(
+            assess(&observed).protections().has_tls(),
+            expected != Some(DefaultTls::Plaintext),
+            "{spec}"
+        );
+        assert!(!assess(&observed).is_paused(), "{spec}");
     }
 }
 
@@ -63,7 +73,7 @@ fn a_restored_export_disables_nothing_that_its_volumes_record() {
         let outdated =
             with_volume(Observed { is_from_export: true, ..resource(&spec) }, TlsMode::Off, &record);
         assert_eq!(omitted(outdated.clone()), [name]);
-        assert!(advise(&view(outdated.clone())).contains("remove it from spec.disable"));
+        assert!(advise(&outdated).contains("remove it from spec.disable"));
         assert!(omitted(Observed { is_from_export: false, ..outdated.clone() }).is_empty());
         assert!(omitted(with_status(outdated, &format!("protections: [{name}]"))).is_empty());
     }
@@ -73,16 +83,16 @@ fn a_restored_export_disables_nothing_that_its_volumes_record() {
 
 #[test]
 fn the_default_has_the_settings_of_an_empty_section() {
-    let settings = |spec| EffectiveSpec::of(&view(resource(spec))).settings;
+    let settings = |spec| EffectiveSpec::of(&resource(spec)).settings;
     assert_eq!(settings("{}"), settings("{tls: {}}"));
 }
 
 #[test]
 fn the_status_is_enough_to_derive_the_settings() {
     for spec in ["{}", "{auth: {}}", "{tls: {}}", "{disable: [tls]}"] {
-        let observed = view(resource(spec));
+        let observed = resource(spec);
         assert_eq!(
-            requested_settings(resource(spec).spec, observed.default_tls),
+            requested_settings(resource(spec).spec, default_tls(&observed)),
             EffectiveSpec::of(&observed).settings
         );
     }
@@ -90,7 +100,7 @@ fn the_status_is_enough_to_derive_the_settings() {
 
 #[test]
 fn with_auth_only_the_peers_use_tls() {
-    let observed = view(resource("{auth: {}}"));
+    let observed = resource("{auth: {}}");
     let tls = EffectiveSpec::of(&observed).settings.tls();
     assert!(tls.mode == TlsMode::Strict && tls.allow_plaintext_clients && !tls.advertises_https());
     assert_eq!(crate::report::endpoints(&observed), ["http://db-client.prod.svc:2379"]);
@@ -104,15 +114,15 @@ fn existing_data_keeps_the_default_of_its_creation() {
             (TlsMode::Strict, "{defaultTls: Mutual}", DefaultTls::Mutual),
             (TlsMode::Strict, "{defaultTls: Peers}", DefaultTls::Peers),
         ] {
-            let observed = view(with_volume(resource(spec), mode, record));
+            let observed = with_volume(resource(spec), mode, record);
             assert_eq!(
-                (observed.default_tls, observed.spec.paused),
+                (default_tls(&observed), assess(&observed).is_paused()),
                 (Some(expected), false),
                 "{spec} {record}"
             );
         }
         // The status of Kvorum 0.6, after the loss of all volumes.
-        assert_eq!(view(with_status(resource(spec), "{}")).default_tls, Some(DefaultTls::Plaintext));
+        assert_eq!(default_tls(&with_status(resource(spec), "{}")), Some(DefaultTls::Plaintext));
     }
 }
 
@@ -137,13 +147,13 @@ fn the_status_overrules_an_outdated_volume() {
     assert_eq!(omitted(with_status(outdated(), "{defaultTls: Plaintext}")), [""; 0]);
     let erased = || with_volume(resource("{}"), TlsMode::Off, "{}");
     assert_eq!(omitted(with_status(erased(), "{protections: [tls]}")), ["tls"]);
-    assert_eq!(view(with_status(erased(), "{defaultTls: Mutual}")).default_tls, Some(DefaultTls::Mutual));
+    assert_eq!(default_tls(&with_status(erased(), "{defaultTls: Mutual}")), Some(DefaultTls::Mutual));
 }
 
 #[test]
 fn auth_is_turned_off_only_while_the_spec_asks() {
     let retained = |spec| with_volume(resource(spec), TlsMode::Off, "{sections: [auth]}");
-    let mut observed = view(retained("{disable: [auth]}"));
+    let mut observed = retained("{disable: [auth]}");
     assert!(crate::auth::is_managed(&observed) && EffectiveSpec::of(&observed).settings.has_credentials());
     assert_eq!(sections_to_publish(&observed), ["auth"]);
     observed.auth.enabled = Some(false);
@@ -163,14 +173,14 @@ fn auth_is_turned_off_only_while_the_spec_asks() {
 
 #[test]
 fn the_advice_keeps_what_is_disabled_already() {
-    let observed = view(with_volume(resource("{disable: [auth]}"), TlsMode::Strict, "{sections: [tls]}"));
+    let observed = with_volume(resource("{disable: [auth]}"), TlsMode::Strict, "{sections: [tls]}");
     let command = r#"kubectl patch kvorumcluster db --namespace prod --type merge --patch '{"spec":{"disable":["auth","tls"]}}'"#;
     assert!(advise(&observed).ends_with(command), "{}", advise(&observed));
 }
 
 #[test]
 fn invalid_specs_name_the_fix() {
-    let errors = |observed| spec_errors(&view(observed)).join("; ");
+    let errors = |observed| spec_errors(&observed).join("; ");
     assert!(
         errors(resource("{tls: {}, disable: [tls]}")).contains("spec.disable lists tls, but spec.tls is set")
     );

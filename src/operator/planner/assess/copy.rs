@@ -3,8 +3,9 @@
 //! The data on a copy lists the original's peer URLs. Each PVC therefore records where its member runs, and a copy
 //! carries that annotation with it. A member that has found its original running also reports that itself.
 
-use super::{BackupSource, Identity, Observed, Volume, VolumeAnnotations};
+use super::assess;
 use crate::names::{Addressing, MemberName};
+use crate::observed::{BackupSource, DataFault, Identity, Observed, Volume, VolumeAnnotations};
 
 /// The origin of volumes that only their members have recognized as copies.
 const UNKNOWN_ORIGIN: &str = "another cluster";
@@ -45,8 +46,7 @@ impl Observed {
     /// Returns where the cluster was once copied from. That outlasts a recovery and a restore in place, so that a copy
     /// never declares itself the replacement of its original.
     pub(crate) fn copied_from(&self) -> Option<&str> {
-        let replaced = self.replaced_volumes.values().filter_map(|volume| volume.annotations.as_ref());
-        self.active_annotations().chain(replaced).find_map(|annotations| {
+        assess(self).annotated(|role| !role.is_retired()).find_map(|(_, annotations)| {
             let origin = annotations.origin.as_deref().filter(|origin| !self.is_here(origin));
             annotations.copied_from.as_deref().or(origin.filter(|origin| *origin != UNKNOWN_ORIGIN))
         })
@@ -77,10 +77,8 @@ impl Observed {
     pub(crate) fn copy_origin(&self) -> Option<&str> {
         let cluster = self.cluster_id()?;
 
-        let of_cluster = || {
-            self.annotations()
-                .filter(|(_, annotations)| !annotations.retired && annotations.cluster_id == Some(cluster))
-        };
+        let of_cluster =
+            || self.active_annotations().filter(|(_, annotations)| annotations.cluster_id == Some(cluster));
         let latest = of_cluster().map(|(_, annotations)| annotations.epoch.counter()).max()?;
         let latest = of_cluster().filter(|(_, annotations)| annotations.epoch.counter() == latest);
         latest.map(|(name, _)| self.foreign_origin(name)).reduce(Option::and)?
@@ -88,7 +86,7 @@ impl Observed {
 
     /// Returns the origin to record if so many members report copies that the others can never have a quorum.
     pub(crate) fn reported_origin(&self, annotations: &VolumeAnnotations) -> Option<String> {
-        let copies = self.select(|member| member.explain(super::DataFault::Copied)).count();
+        let copies = self.select(|member| member.explain(DataFault::Copied)).count();
         (copies > 0 && copies * 2 >= annotations.voters.len() && self.copy_origin().is_none())
             .then(|| UNKNOWN_ORIGIN.to_owned())
     }

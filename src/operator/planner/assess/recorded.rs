@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use kvorum_api::{DefaultTls, Protection};
 
+use super::{AssessedVolume, Assessment, VolumeRole};
 use crate::observed::{Observed, VolumeAnnotations};
 use crate::settings::TlsMode;
 
@@ -14,30 +15,33 @@ use crate::settings::TlsMode;
 pub(super) struct Recorded {
     /// The sections that a spec has declared, and that were not turned off since.
     pub(super) sections: BTreeSet<Protection>,
-    /// The TLS that applies without a `tls` section. `None` if the cluster is new.
+    /// The TLS that applies without a `tls` section. `None` if the cluster is new, or if the spec has the section.
     pub(super) default_tls: Option<DefaultTls>,
 }
 
 impl Recorded {
-    pub(super) fn of(observed: &Observed) -> Self {
+    pub(super) fn of(assessment: &Assessment<'_>) -> Self {
+        let observed = assessment.observed;
         let memory = observed.memory();
-        let volumes = current_volumes(observed);
         let is_established = is_established(observed);
-        let default_tls = default_tls(observed, &volumes, is_established);
-
         let mut sections: BTreeSet<_> =
             memory.protections.iter().filter_map(|name| Protection::named(name)).collect();
         if !is_established {
-            sections.extend(volumes.iter().flat_map(|volume| &volume.protections.sections));
+            sections.extend(current_volumes(assessment).flat_map(|volume| &volume.protections.sections));
         }
         if memory.auth.is_some_and(|auth| auth.enabled) {
             sections.insert(Protection::Auth);
         }
+        if observed.spec.tls.is_some() {
+            return Self { sections, default_tls: None };
+        }
+        let default_tls = default_tls(assessment, is_established);
         // Kvorum 0.6 recorded only the mode. TLS that no default explains came from a section.
         let is_known_off = is_established && memory.default_tls == Some(DefaultTls::Plaintext);
-        let has_strict_volume = !is_known_off && volumes.iter().any(|volume| volume.tls == TlsMode::Strict);
-        let has_strict_pod = observed.pods().any(|(_, pod)| pod.settings.tls().mode == TlsMode::Strict);
-        if (has_strict_volume || has_strict_pod) && default_tls <= Some(DefaultTls::Plaintext) {
+        let has_strict_volume =
+            || !is_known_off && current_volumes(assessment).any(|volume| volume.tls == TlsMode::Strict);
+        let has_strict_pod = || observed.pods().any(|(_, pod)| pod.settings.tls().mode == TlsMode::Strict);
+        if default_tls <= Some(DefaultTls::Plaintext) && (has_strict_volume() || has_strict_pod()) {
             sections.insert(Protection::Tls);
         }
         Self { sections, default_tls }
@@ -50,30 +54,29 @@ pub(super) fn is_established(observed: &Observed) -> bool {
     memory.cluster_id.is_some() || memory.in_place_restore.is_some()
 }
 
-fn default_tls(
-    observed: &Observed,
-    volumes: &[&VolumeAnnotations],
-    is_established: bool,
-) -> Option<DefaultTls> {
+fn default_tls(assessment: &Assessment<'_>, is_established: bool) -> Option<DefaultTls> {
+    let observed = assessment.observed;
     let published = observed.memory().default_tls;
-    let annotated =
-        volumes.iter().map(|volume| volume.protections.default_tls.unwrap_or(DefaultTls::Plaintext)).max();
+    let annotated = || {
+        current_volumes(assessment)
+            .map(|volume| volume.protections.default_tls.unwrap_or(DefaultTls::Plaintext))
+            .max()
+    };
     if is_established {
-        return published.or(annotated).or(Some(DefaultTls::Plaintext));
+        return published.or_else(annotated).or(Some(DefaultTls::Plaintext));
     }
     // Without volumes, a resource stays open only if it replaces the data that it has lost.
     let is_starting_over = observed.confirmed.empty.is_some();
-    annotated.or(published.filter(|default| *default != DefaultTls::Plaintext || is_starting_over))
+    annotated().or(published.filter(|default| *default != DefaultTls::Plaintext || is_starting_over))
 }
 
 /// Returns the annotations of the volumes that hold the cluster's data, or that it is bootstrapping on.
-fn current_volumes(observed: &Observed) -> Vec<&VolumeAnnotations> {
-    let annotated = observed.annotations().map(|(_, annotations)| annotations);
-    // A volume with a bootstrap grant may hold data, although its cluster ID was never recorded.
-    let is_unidentified = |volume: &VolumeAnnotations| volume.cluster_id.is_none() && volume.grant.is_some();
-    let in_use = annotated.filter(|volume| {
-        observed.is_in_use(volume) || (!volume.retired && is_unidentified(volume) && !observed.owns_data())
-    });
-    let replaced = observed.replaced_volumes.values().filter_map(|volume| volume.annotations.as_ref());
-    in_use.chain(replaced).collect()
+fn current_volumes<'a>(assessment: &Assessment<'a>) -> impl Iterator<Item = &'a VolumeAnnotations> + use<'a> {
+    let observed = assessment.observed;
+    let is_current = |volume: &AssessedVolume<'_>| match volume.role {
+        VolumeRole::Replaced => true,
+        VolumeRole::Unidentified => !observed.owns_data(),
+        role => role.is_in_use(),
+    };
+    assessment.clone().volumes().filter(is_current).filter_map(|volume| volume.annotations())
 }

@@ -2,18 +2,16 @@
 //!
 //! Its PVC names the cluster, but no member ID. The ID is written after the member is added and before it is promoted.
 
-use super::{MemberPod, Observed, Volume, VolumeAnnotations};
+use super::{VolumeRole, assess};
 use crate::names::MemberName;
+use crate::observed::{MemberPod, Observed, Volume, VolumeAnnotations};
 
 impl Observed {
     /// Returns whether the PVC was created as a reservation, and no member ID has been written on it.
     pub(crate) fn awaits_member_id(&self, name: &MemberName) -> bool {
-        self.member(name).annotations().is_some_and(|annotations| {
-            annotations.member_id.is_none()
-                && annotations.cluster_id.is_some()
-                && !annotations.voters.contains(&name.ordinal())
-                && self.is_in_use(annotations)
-        })
+        // Most volumes have a member ID, which is quicker to check than the role.
+        self.member(name).annotations().is_some_and(|annotations| annotations.member_id.is_none())
+            && assess(self).role(name) == Some(VolumeRole::Reserved)
     }
 
     /// Returns whether `name` is known to be only a reservation. Without a quorum, the status must prove that no

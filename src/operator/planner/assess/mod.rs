@@ -1,0 +1,54 @@
+//! Decides what a cluster's data is. It is the only module that interprets the annotations of volumes.
+//!
+//! [`assess`] answers three questions about an [`Observed`], and changes nothing in it:
+//!
+//! | Question | Answer |
+//! |---|---|
+//! | May this volume be started, retired or deleted? | [`Assessment::role`] |
+//! | Where do the members get their data? | [`Assessment::origin`] |
+//! | Which of `auth`, `tls` and `networkPolicy` apply? | [`Assessment::protections`] |
+//!
+//! For example, a restore in place has stopped db-0 to db-2 and created db-3 to db-5. The old volumes then have the role
+//! [`VolumeRole::Replaced`], the new ones [`VolumeRole::Initial`], and the origin is [`Origin::InPlace`].
+//!
+//! The roles are relative to one cluster ID and epoch, which `identity` chooses. Two further questions concern all volumes
+//! together: `previous` decides whether those of an earlier resource are adopted, and `copy` whether they are copies.
+
+mod copy;
+mod identity;
+mod origin;
+pub(crate) mod previous;
+mod protections;
+mod recorded;
+mod reservation;
+#[cfg(test)]
+mod tests;
+mod volumes;
+
+use std::cell::OnceCell;
+
+use kvorum_core::recovery::Epoch;
+use kvorum_core::types::ClusterId;
+
+pub use self::origin::Origin;
+pub use self::protections::Protections;
+pub(crate) use self::protections::{default_section, is_set};
+pub use self::volumes::{AssessedVolume, VolumeRole};
+use crate::observed::Observed;
+
+/// What the data of one observation is. Each answer is computed when it is asked for, so none can be outdated.
+#[derive(Clone)]
+pub struct Assessment<'a> {
+    observed: &'a Observed,
+    identity: OnceCell<(Option<ClusterId>, Epoch)>,
+}
+
+pub fn assess(observed: &Observed) -> Assessment<'_> {
+    Assessment { observed, identity: OnceCell::new() }
+}
+
+impl Assessment<'_> {
+    fn identity(&self) -> &(Option<ClusterId>, Epoch) {
+        self.identity.get_or_init(|| (self.observed.cluster_id(), self.observed.epoch()))
+    }
+}

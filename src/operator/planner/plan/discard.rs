@@ -1,0 +1,42 @@
+//! Discards a cluster, so that a new one can bootstrap. Its volumes are retired and quarantined, and never deleted at once.
+//!
+//! `recover` starts this once the user has confirmed the loss of all volumes. `data` starts it for volumes that do not
+//! have the data that the spec asks for.
+
+use std::collections::BTreeMap;
+
+use kvorum_api::OperationKind;
+
+use super::action::{act, wait};
+use crate::assess::{VolumeRole, assess};
+use crate::backup::whole_seconds;
+use crate::observed::{Member, Observed, VolumeAnnotations};
+use crate::reason::{Reason, WaitingOn};
+use crate::step::{Plan, Step};
+
+/// Retires the volumes, and then stops the Pods. The last plan makes the status forget the cluster.
+pub(super) fn plan(observed: &Observed, is_lost: bool) -> Option<Plan> {
+    let reason = Reason::BeginEmpty { cluster: observed.cluster_id()?, is_lost };
+    let operation = OperationKind::Recover;
+    let mut volume_annotations = BTreeMap::new();
+    for found in assess(observed).volumes().filter(|found| found.role.is_active()) {
+        let Some(annotations) = found.annotations() else { continue };
+        let mut retired = VolumeAnnotations { retired: true, ..annotations.clone() };
+        // Another cluster's volume is retired, because it would be adopted next. Without a quarantine, it is never deleted.
+        if found.role.is_in_use() || found.role == VolumeRole::EarlierEpoch {
+            let quarantined = Some(whole_seconds(observed.now));
+            retired = VolumeAnnotations { owner: observed.cluster.uid.clone(), quarantined, ..retired };
+        }
+        volume_annotations.insert(found.name.clone(), retired);
+    }
+    if !volume_annotations.is_empty() {
+        return Some(act(Step::Annotate { volume_annotations }, reason, operation, None));
+    }
+    let running = observed.names_of(|member| member.pod.is_some() && !member.is_stopping());
+    if !running.is_empty() {
+        return Some(act(Step::Hibernate { members: running }, reason, operation, None));
+    }
+    let stopping = observed.names_of(Member::is_stopping);
+    let waiting_on = (!stopping.is_empty()).then_some(WaitingOn::Stopping { members: stopping });
+    Some(wait(reason, waiting_on, Some(operation), None))
+}
