@@ -28,7 +28,7 @@ impl Disruption {
     /// Returns `None` for a learner, for a member that is neither healthy nor ready, and for a cluster without a quorum. Hibernation and
     /// deletion stop all members on purpose.
     pub fn of(step: &Step, observed: &Observed) -> Option<Self> {
-        let (Step::Stop { member } | Step::Remove { member, .. }) = step else { return None };
+        let (Step::Stop { member, .. } | Step::Remove { member, .. }) = step else { return None };
         let membership = Membership::of(observed)?;
         let voter = membership.managed_voters().find(|voter| voter.name == *member)?;
         // The budget counts a ready Pod, even if the operator cannot reach it.
@@ -67,7 +67,11 @@ mod tests {
             panic!()
         };
         *at -= SignedDuration::from_secs(4);
-        let disruption = Disruption::of(&Step::Stop { member: observed.member_name(1) }, &observed).unwrap();
+        let disruption = Disruption::of(
+            &Step::Stop { member: observed.member_name(1), basis: crate::step::Basis::Spare },
+            &observed,
+        )
+        .unwrap();
         let is_outdated = |seconds| disruption.is_outdated(observed.now + SignedDuration::from_secs(seconds));
         assert_eq!([0, 6, 7].map(is_outdated), [false, false, true]);
     }

@@ -54,7 +54,7 @@ pub enum Step {
     /// Creates the member's Pod, and its PVC if it has none. Deletes a terminated Pod first.
     Start(StartOptions),
     /// Deletes the member's Pod gracefully, and keeps its PVC.
-    Stop { member: MemberName },
+    Stop { member: MemberName, basis: Basis },
     /// Adds the member as a learner.
     AddLearner { member: MemberName, peer_url: String },
     /// Promotes the learner.
@@ -68,9 +68,28 @@ pub enum Step {
     /// Retires or deletes the PVC of a removed member.
     ReleaseVolume { member: MemberName, policy: RetentionPolicy },
     /// Stops these members together, and keeps their PVCs.
-    Hibernate { members: Vec<MemberName> },
+    Hibernate { members: Vec<MemberName>, basis: Basis },
     /// Stops all members, and then deletes or keeps their PVCs.
     Dismantle { policy: RetentionPolicy },
+}
+
+/// Why it is safe to stop a member. `plan::stops` checks it for every step that does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Basis {
+    /// The cluster can do without this voter for a while.
+    Spare,
+    /// It is a learner, or is not in the member list.
+    NotVoter,
+    /// It serves no client, and takes no part in a quorum.
+    NotServing,
+    /// The cluster has no quorum to lose.
+    NoQuorum,
+    /// The user has asked for something that stops all members: hibernation, a restore in place or a new cluster.
+    Requested,
+    /// Its volume is retired or is a copy, so it must not serve.
+    WrongVolume,
+    /// It runs without the TLS that its data requires.
+    WithoutTls,
 }
 
 /// A bootstrap grant for one data directory.
@@ -191,7 +210,7 @@ impl fmt::Display for Step {
                 write!(f, "issue bootstrap grants to {}", names.join(", "))
             }
             Self::Start(start_options) => write!(f, "start {}", start_options.member),
-            Self::Stop { member } => write!(f, "stop {member}"),
+            Self::Stop { member, .. } => write!(f, "stop {member}"),
             Self::AddLearner { member, .. } => write!(f, "add {member} as learner"),
             Self::Promote { member, .. } => write!(f, "promote {member}"),
             Self::MoveLeader { from, to, .. } => write!(f, "transfer leadership from {from} to {to}"),
@@ -205,7 +224,7 @@ impl fmt::Display for Step {
             Self::ReleaseVolume { member, policy: RetentionPolicy::Delete } => {
                 write!(f, "delete the volume of {member}")
             }
-            Self::Hibernate { members } => {
+            Self::Hibernate { members, .. } => {
                 let names: Vec<_> = members.iter().map(MemberName::to_string).collect();
                 write!(f, "stop {} and keep the volumes", names.join(", "))
             }
@@ -255,8 +274,8 @@ impl Step {
             Self::Form { .. } | Self::Start(_) => Target::Members(self.starts()),
             Self::Grant { grants } => Target::Members(grants.iter().map(|grant| &grant.member).collect()),
             Self::MoveLeader { from, to, .. } => Target::Members(vec![from, to]),
-            Self::Hibernate { members } => Target::Members(members.iter().collect()),
-            Self::Stop { member }
+            Self::Hibernate { members, .. } => Target::Members(members.iter().collect()),
+            Self::Stop { member, .. }
             | Self::AddLearner { member, .. }
             | Self::Promote { member, .. }
             | Self::UpdatePeerUrl { member, .. }

@@ -43,7 +43,7 @@ impl Cluster {
         let verified = json!({ "revision": 40, "storeBytes": 1, "backup": { "history": "a1" } });
         cluster.finish(JobKind::Verify, JobState::Succeeded(json!(Outcome::Succeeded(verified)).to_string()));
         assert_eq!(cluster.reconcile(), Step::Nothing, "the phase is published first");
-        assert!(matches!(cluster.reconcile(), Step::Hibernate { members } if members.len() == 3));
+        assert!(matches!(cluster.reconcile(), Step::Hibernate { members, .. } if members.len() == 3));
         cluster.0.clear_responses();
         cluster.0.pods_mut().for_each(|(_, pod)| pod.state = PodState::Stopping);
         cluster
@@ -146,7 +146,7 @@ impl Cluster {
     #[track_caller]
     fn assert_returns_to_old_volumes(&mut self) {
         let started = (0..20).find_map(|_| match self.reconcile() {
-            Step::Stop { member } => {
+            Step::Stop { member, .. } => {
                 self.0.member_mut(&member).status = Default::default();
                 self.0.import.standby = None;
                 self.0.member_mut(&member).pod.take().and(None)

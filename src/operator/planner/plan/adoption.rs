@@ -24,7 +24,7 @@ use crate::effective::EffectiveSpec;
 use crate::names::MemberName;
 use crate::observed::{Observed, Response, Volume, VolumeAnnotations};
 use crate::reason::{Reason, WaitingOn};
-use crate::step::{OwnedResources, Plan, StartOptions, Step};
+use crate::step::{Basis, OwnedResources, Plan, StartOptions, Step};
 
 const OPERATION: OperationKind = OperationKind::Recover;
 
@@ -119,7 +119,7 @@ fn read(effective: &EffectiveSpec, observed: &Observed, name: &MemberName) -> Pl
                 || pod.state.is_terminated()
                 || pod.settings != effective.settings =>
         {
-            return act(Step::Stop { member }, reason, OPERATION, Some(name));
+            return act(Step::Stop { member, basis: Basis::NoQuorum }, reason, OPERATION, Some(name));
         }
         None if is_terminating => WaitingOn::VolumeTerminating { member },
         None => {

@@ -12,7 +12,7 @@ use crate::effective::EffectiveSpec;
 use crate::names::MemberName;
 use crate::observed::{Claim, Observed, Volume};
 use crate::reason::{Reason, WaitingOn};
-use crate::step::{Plan, Step};
+use crate::step::{Basis, Plan, Step};
 use crate::validate::bytes;
 
 /// Returns whether the volume is a PVC that was never bound.
@@ -49,20 +49,21 @@ pub(super) fn discard_outdated(
     let is_new = observed.pod(member).is_some_and(|pod| health::is_new(observed, pod));
     let discards = volume.is_terminating() || (!is_new && is_outdated(effective, volume.claim.as_ref()?));
     let reason = Reason::UnboundClaim { member: member.clone() };
-    discards.then(|| discard(observed, member, reason, operation))?
+    discards.then(|| discard(observed, member, Basis::NotServing, reason, operation))?
 }
 
 /// Plans the next step towards deleting the member's Pod and then its PVC. Returns `None` once both are gone.
 pub(super) fn discard(
     observed: &Observed,
     name: &MemberName,
+    basis: Basis,
     reason: Reason,
     operation: OperationKind,
 ) -> Option<Plan> {
     let member = name.clone();
     let waiting_on = match observed.pod(name) {
         Some(pod) if pod.state.is_stopping() => WaitingOn::Stopping { members: vec![member] },
-        Some(_) => return Some(act(Step::Stop { member }, reason, operation, Some(name))),
+        Some(_) => return Some(act(Step::Stop { member, basis }, reason, operation, Some(name))),
         None if observed.volume(name)?.is_terminating() => WaitingOn::VolumeTerminating { member },
         None => {
             let step = Step::ReleaseVolume { member, policy: RetentionPolicy::Delete };
@@ -79,6 +80,7 @@ pub(super) fn discard_abandoned(observed: &Observed) -> Option<Plan> {
         discard(
             observed,
             found.name,
+            Basis::NotServing,
             Reason::UnusedVolume { member: found.name.clone() },
             OperationKind::Form,
         )
@@ -88,5 +90,11 @@ pub(super) fn discard_abandoned(observed: &Observed) -> Option<Plan> {
     }
     let mut unused = volumes.filter(|found| found.role == VolumeRole::Unused);
     let member = unused.find(|found| is_unbound(found.volume) && observed.pod(found.name).is_none())?.name;
-    discard(observed, member, Reason::UnboundClaim { member: member.clone() }, OperationKind::Form)
+    discard(
+        observed,
+        member,
+        Basis::NotServing,
+        Reason::UnboundClaim { member: member.clone() },
+        OperationKind::Form,
+    )
 }

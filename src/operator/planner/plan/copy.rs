@@ -10,7 +10,7 @@ use crate::effective::EffectiveSpec;
 use crate::observed::Observed;
 use crate::observed::membership::Membership;
 use crate::reason::Reason;
-use crate::step::{Plan, Step};
+use crate::step::{Basis, Plan, Step};
 
 /// Stops the Pods that were copied with the volumes. One that Velero is filling may stay if it cannot join its original.
 pub(super) fn stop_members(observed: &Observed) -> Option<Plan> {
@@ -28,7 +28,9 @@ pub(super) fn stop_members(observed: &Observed) -> Option<Plan> {
     } else {
         Reason::Copied { origin }
     };
-    (!members.is_empty()).then(|| act(Step::Hibernate { members }, reason, OperationKind::Recover, None))
+    (!members.is_empty()).then(|| {
+        act(Step::Hibernate { members, basis: Basis::WrongVolume }, reason, OperationKind::Recover, None)
+    })
 }
 
 /// Updates the peer URL of the only member before a second one joins. That one would otherwise dial the original cluster.

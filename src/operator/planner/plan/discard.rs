@@ -12,7 +12,7 @@ use crate::assess::{VolumeRole, assess};
 use crate::backup::whole_seconds;
 use crate::observed::{Member, Observed, VolumeAnnotations};
 use crate::reason::{Reason, WaitingOn};
-use crate::step::{Plan, Step};
+use crate::step::{Basis, Plan, Step};
 
 /// Retires the volumes, and then stops the Pods. The last plan makes the status forget the cluster.
 pub(super) fn plan(observed: &Observed, is_lost: bool) -> Option<Plan> {
@@ -34,7 +34,12 @@ pub(super) fn plan(observed: &Observed, is_lost: bool) -> Option<Plan> {
     }
     let running = observed.names_of(|member| member.pod.is_some() && !member.is_stopping());
     if !running.is_empty() {
-        return Some(act(Step::Hibernate { members: running }, reason, operation, None));
+        return Some(act(
+            Step::Hibernate { members: running, basis: Basis::Requested },
+            reason,
+            operation,
+            None,
+        ));
     }
     let stopping = observed.names_of(Member::is_stopping);
     let waiting_on = (!stopping.is_empty()).then_some(WaitingOn::Stopping { members: stopping });

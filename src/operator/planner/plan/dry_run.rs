@@ -19,7 +19,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(5);
 /// Returns the start options that must pass a dry run before `plan` is performed, if any.
 pub fn start_to_check(effective: &EffectiveSpec, observed: &Observed, plan: &Plan) -> Option<StartOptions> {
     let member = match (&plan.step, &plan.reason) {
-        (Step::Stop { member }, Reason::SettingsDiffer { .. }) => member,
+        (Step::Stop { member, .. }, Reason::SettingsDiffer { .. }) => member,
         (Step::MoveLeader { from, .. }, _) if plan.operation == Some(OperationKind::Roll) => from,
         _ => return None,
     };

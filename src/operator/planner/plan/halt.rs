@@ -17,7 +17,7 @@ use crate::observed::membership::{Membership, outdated};
 use crate::observed::{MemberPod, Observed};
 use crate::old_members;
 use crate::reason::{Halt, Reason};
-use crate::step::{Plan, Step};
+use crate::step::{Basis, Plan, Step};
 
 /// Timeout for a crash loop or a failing image pull. A member that is still starting gets [`health::timeout`].
 const FAILING_FOR: SignedDuration = SignedDuration::from_secs(30);
@@ -76,7 +76,14 @@ pub(super) fn restart_too_old(effective: &EffectiveSpec, observed: &Observed) ->
         let is_outdated = observed.pod(name)?.settings != effective.settings;
         let keeps_volume = observed.volume(name).is_some_and(|volume| !volume.is_terminating());
         let reason = Reason::PodOutdated { member: name.clone(), detail };
-        let stop = || act(Step::Stop { member: name.clone() }, reason, OperationKind::Roll, Some(name));
+        let stop = || {
+            act(
+                Step::Stop { member: name.clone(), basis: Basis::NotServing },
+                reason,
+                OperationKind::Roll,
+                Some(name),
+            )
+        };
         (is_outdated && keeps_volume).then(stop)
     })
 }

@@ -15,7 +15,7 @@ use crate::names::MemberName;
 use crate::observed::membership::Membership;
 use crate::observed::{Member, Observed};
 use crate::reason::{Reason, WaitingOn};
-use crate::step::{Plan, Step};
+use crate::step::{Basis, Plan, Step};
 
 /// If the members have no quorum this long after waking, that is reported as an ordinary outage.
 const WAKES_WITHIN: SignedDuration = SignedDuration::from_secs(120);
@@ -36,14 +36,24 @@ pub(super) fn plan(effective: &EffectiveSpec, observed: &Observed) -> Option<Pla
         return Some(wait(Reason::Hibernated, Some(waiting_on), Some(kind), None));
     }
     if !followers.is_empty() {
-        return Some(act(Step::Hibernate { members: followers }, Reason::Hibernated, kind, None));
+        return Some(act(
+            Step::Hibernate { members: followers, basis: Basis::Requested },
+            Reason::Hibernated,
+            kind,
+            None,
+        ));
     }
     if !stopping.is_empty() {
         let waiting_on = WaitingOn::Stopping { members: stopping };
         return Some(wait(Reason::Hibernated, Some(waiting_on), Some(kind), None));
     }
     if !last.is_empty() {
-        return Some(act(Step::Hibernate { members: last }, Reason::Hibernated, kind, None));
+        return Some(act(
+            Step::Hibernate { members: last, basis: Basis::Requested },
+            Reason::Hibernated,
+            kind,
+            None,
+        ));
     }
     Some(idle(Reason::Hibernated))
 }

@@ -13,7 +13,7 @@ use crate::names::MemberName;
 use crate::observed::membership::Membership;
 use crate::observed::{Observed, VolumeAnnotations};
 use crate::reason::{Reason, WaitingOn};
-use crate::step::{Plan, StartOptions, Step};
+use crate::step::{Basis, Plan, StartOptions, Step};
 
 /// Twice a Pod's grace period. A Pod that needs longer is probably on a lost node.
 const STOP_TIMEOUT: SignedDuration = SignedDuration::from_secs(60);
@@ -51,7 +51,7 @@ fn fence(observed: &Observed, old: Vec<MemberName>) -> Plan {
     let (stopping, running): (Vec<_>, Vec<_>) =
         old.into_iter().partition(|name| observed.member(name).is_stopping());
     if !running.is_empty() {
-        return act(Step::Hibernate { members: running }, reason, OPERATION, None);
+        return act(Step::Hibernate { members: running, basis: Basis::Requested }, reason, OPERATION, None);
     }
     let is_overdue = |name: &&MemberName| {
         let since = health::unhealthy_since(observed, name)
@@ -69,8 +69,9 @@ fn fence(observed: &Observed, old: Vec<MemberName>) -> Plan {
 fn revert(observed: &Observed) -> Plan {
     let new_volumes = assess(observed).volumes().filter(|found| found.role.is_active());
     let members = observed.pods().map(|(name, _)| name).chain(new_volumes.map(|found| found.name));
-    let plans =
-        members.filter_map(|name| claims::discard(observed, name, Reason::RevertingRestore, OPERATION));
+    let plans = members.filter_map(|name| {
+        claims::discard(observed, name, Basis::Requested, Reason::RevertingRestore, OPERATION)
+    });
     let next = plans.min_by_key(|plan| plan.step == Step::Nothing);
     next.unwrap_or_else(|| wait(Reason::RevertingRestore, None, Some(OPERATION), None))
 }

@@ -6,7 +6,8 @@
 //! together with [`update::overtake`].
 //!
 //! For example, a member is replaced in three parts. `health` finds that it has failed, `membership` chooses the change
-//! and its next step, and `safety` makes that step wait while it would put the quorum or the data at risk.
+//! and its next step, and `safety` makes that step wait while it would put the quorum or the data at risk. A step that stops
+//! a member states its [`Basis`](crate::step::Basis), and `stops` checks that after the rules.
 //!
 //! Each reconcile starts from what it observes, and remembers only [`Memory`](crate::observed::Memory) and the steps that
 //! have just failed. The files in `tests/transcripts/` show the resulting steps for each kind of change and repair.
@@ -40,6 +41,7 @@ mod rollout;
 mod rules;
 mod safety;
 mod steady;
+mod stops;
 mod strays;
 mod tls;
 mod update;
@@ -81,7 +83,8 @@ pub fn plan_after_failures(
     drifted: &[String],
     failed: &[Step],
 ) -> Plan {
-    evaluate(Cluster::ALWAYS, &Cluster { spec: effective, observed, drifted, failed }, failed)
+    let plan = evaluate(Cluster::ALWAYS, &Cluster { spec: effective, observed, drifted, failed }, failed);
+    stops::check(observed, plan)
 }
 
 /// The input of the rules that need no member list.

@@ -16,7 +16,7 @@ use crate::names::MemberName;
 use crate::observed::membership::{Membership, outdated};
 use crate::observed::{MemberPod, Observed, PodState, Volume, VolumeAnnotations};
 use crate::reason::{Reason, WaitingOn};
-use crate::step::{Plan, StartOptions, Step};
+use crate::step::{Basis, Plan, StartOptions, Step};
 
 /// The next steps for members that are not running.
 pub(super) struct Restarts {
@@ -52,7 +52,12 @@ fn prioritize(
 fn free_quota(observed: &Observed, learner: &MemberName, voter: MemberName) -> Option<Plan> {
     observed.pod(learner).filter(|pod| !pod.state.is_stopping())?;
     let reason = Reason::VoterNeedsQuota { learner: learner.clone(), voter };
-    Some(act(Step::Stop { member: learner.clone() }, reason, OperationKind::Restore, Some(learner)))
+    Some(act(
+        Step::Stop { member: learner.clone(), basis: Basis::NotVoter },
+        reason,
+        OperationKind::Restore,
+        Some(learner),
+    ))
 }
 
 /// Plans restarts while no member returns a linearizable member list, because a quorum is down or has not started yet.
@@ -71,7 +76,12 @@ pub(super) fn without_list(effective: &EffectiveSpec, observed: &Observed) -> Pl
         && members.iter().any(|(name, ..)| lacks_node(*name))
     {
         let reason = Reason::VotersGoFirst { member: reserved.clone() };
-        return act(Step::Stop { member: reserved.clone() }, reason, OperationKind::Restore, Some(reserved));
+        return act(
+            Step::Stop { member: reserved.clone(), basis: Basis::NotVoter },
+            reason,
+            OperationKind::Restore,
+            Some(reserved),
+        );
     }
     let plans = members.iter().filter_map(|(name, _, annotations)| {
         let start_options = || resume(effective, observed, name, annotations);
@@ -121,7 +131,14 @@ fn stop_if_hung(
     let should_stop =
         voters <= 2 && is_running && is_silent && !is_other_restarting && can_return && !fields.is_empty();
     let reason = Reason::SettingsDiffer { member: name.clone(), fields };
-    should_stop.then(|| act(Step::Stop { member: name.clone() }, reason, OperationKind::Roll, Some(name)))
+    should_stop.then(|| {
+        act(
+            Step::Stop { member: name.clone(), basis: Basis::NotServing },
+            reason,
+            OperationKind::Roll,
+            Some(name),
+        )
+    })
 }
 
 /// Returns whether the volume is neither lost nor being deleted.
@@ -185,7 +202,7 @@ pub(super) fn with_list(
         if member.pod.is_some_and(|pod| pod.is_inspect_only && !pod.state.is_stopping()) {
             let reason = Reason::EndInspection { member: name.clone() };
             return Some(act(
-                Step::Stop { member: name.clone() },
+                Step::Stop { member: name.clone(), basis: Basis::NotServing },
                 reason,
                 OperationKind::Restore,
                 Some(name),
@@ -224,8 +241,14 @@ fn recreate(
     };
     // The member does not run, so it is safe to stop, and the new settings may fix it.
     let reason = Reason::PodOutdated { member: name.clone(), detail };
-    (pod.settings != effective.settings)
-        .then(|| act(Step::Stop { member: name.clone() }, reason, OperationKind::Roll, Some(name)))
+    (pod.settings != effective.settings).then(|| {
+        act(
+            Step::Stop { member: name.clone(), basis: Basis::NotServing },
+            reason,
+            OperationKind::Roll,
+            Some(name),
+        )
+    })
 }
 
 /// Returns a waiting plan if fewer than a quorum of the voters are healthy, or if there is no leader.

@@ -14,7 +14,7 @@ use crate::effective::EffectiveSpec;
 use crate::names::MemberName;
 use crate::observed::{MemberPod, Observed, PodState, VolumeAnnotations};
 use crate::reason::{Reason, WaitingOn};
-use crate::step::{Plan, StartOptions, Step};
+use crate::step::{Basis, Plan, StartOptions, Step};
 
 /// A shorter outage may be an ordinary election.
 const OUTAGE_MIN: SignedDuration = SignedDuration::from_secs(15);
@@ -63,7 +63,7 @@ fn stop_next(effective: &EffectiveSpec, observed: &Observed, voters: &[MemberNam
         // Another kind of operation gives the next restart its own start time.
         return Some(wait(REASON, Some(WaitingOn::Leader), Some(OperationKind::Restore), None));
     }
-    Some(act(Step::Stop { member: member.clone() }, REASON, OPERATION, Some(member)))
+    Some(act(Step::Stop { member: member.clone(), basis: Basis::NoQuorum }, REASON, OPERATION, Some(member)))
 }
 
 fn start(effective: &EffectiveSpec, observed: &Observed, name: &MemberName) -> Option<Plan> {

@@ -11,7 +11,7 @@ use crate::effective::EffectiveSpec;
 use crate::observed::membership::{ListedMember, Membership};
 use crate::old_members;
 use crate::reason::{Reason, WaitingOn};
-use crate::step::{Plan, Step};
+use crate::step::{Basis, Plan, Step};
 
 pub(super) fn plan(effective: &EffectiveSpec, membership: &Membership<'_>) -> Option<Plan> {
     let restartable = outdated_members(effective, membership)
@@ -36,7 +36,12 @@ pub(super) fn plan(effective: &EffectiveSpec, membership: &Membership<'_>) -> Op
         let leaving = [next.name.clone()];
         return Some(membership::transfer_leadership(membership, next, &leaving, OperationKind::Roll));
     }
-    Some(act(Step::Stop { member: next.name.clone() }, reason, OperationKind::Roll, Some(&next.name)))
+    Some(act(
+        Step::Stop { member: next.name.clone(), basis: Basis::Spare },
+        reason,
+        OperationKind::Roll,
+        Some(&next.name),
+    ))
 }
 
 /// A new image may be incompatible with the members, so one of them must first report which feature levels it supports.

@@ -1,4 +1,4 @@
-//! The preconditions of every step that changes the membership or stops a member.
+//! The preconditions of every step that changes the membership or stops a voter that may be serving.
 //!
 //! The cluster has `n` voters, of which `h` are healthy, and `q(n) = n / 2 + 1`.
 //!

@@ -6,12 +6,17 @@ use super::action::act;
 use crate::assess::assess;
 use crate::observed::Observed;
 use crate::reason::Reason;
-use crate::step::{Plan, Step};
+use crate::step::{Basis, Plan, Step};
 
 pub(super) fn plan(observed: &Observed) -> Option<Plan> {
     let (member, _) = observed
         .pods()
         .find(|(name, pod)| !pod.state.is_stopping() && assess(observed).has_stray_pod(name))?;
     let reason = Reason::VolumeRetired { member: member.clone() };
-    Some(act(Step::Stop { member: member.clone() }, reason, OperationKind::Maintain, Some(member)))
+    Some(act(
+        Step::Stop { member: member.clone(), basis: Basis::WrongVolume },
+        reason,
+        OperationKind::Maintain,
+        Some(member),
+    ))
 }

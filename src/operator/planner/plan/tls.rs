@@ -12,7 +12,7 @@ use crate::names::with_scheme;
 use crate::observed::membership::{ListedMember, Membership};
 use crate::observed::{Member, Observed, ProtectionRecord, VolumeAnnotations};
 use crate::reason::{Reason, WaitingOn};
-use crate::step::{Plan, Step};
+use crate::step::{Basis, Plan, Step};
 use crate::tls::{TlsMode, handshake_error, is_https, is_record_outdated};
 
 /// Not every fix causes a watch event, for example installing cert-manager.
@@ -37,7 +37,7 @@ pub(super) fn follow_data(observed: &Observed) -> Option<Plan> {
         let is_open = |member: &Member| {
             !member.is_stopping() && member.pod.as_ref().is_some_and(|pod| pod.settings.tls().mode.is_off())
         };
-        Step::Hibernate { members: observed.names_of(is_open) }
+        Step::Hibernate { members: observed.names_of(is_open), basis: Basis::WithoutTls }
     } else {
         Step::Annotate { volume_annotations }
     };

@@ -52,7 +52,10 @@ mod tests {
 
     #[test]
     fn a_failure_is_kept_until_the_step_succeeds_or_expires() {
-        let stop = |ordinal| Step::Stop { member: MemberName::new("db", ordinal) };
+        let stop = |ordinal| Step::Stop {
+            member: MemberName::new("db", ordinal),
+            basis: kvorum_planner::step::Basis::Spare,
+        };
         let mut failures = Failures::default();
         let now = Instant::now();
         for ordinal in [0, 1, 1] {

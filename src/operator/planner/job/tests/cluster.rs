@@ -238,8 +238,8 @@ impl World {
                 initial_members.iter().for_each(|options| self.start(options));
             }
             Step::Start(options) => self.start(options),
-            Step::Stop { member } => self.platform.member_mut(member).pod = None,
-            Step::Hibernate { members } => {
+            Step::Stop { member, .. } => self.platform.member_mut(member).pod = None,
+            Step::Hibernate { members, .. } => {
                 assert!(
                     self.verified.contains(&self.restore_token().unwrap()),
                     "stopped without a verification"

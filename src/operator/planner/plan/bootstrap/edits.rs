@@ -9,7 +9,7 @@ use crate::names::MemberName;
 use crate::observed::{Observed, PodState};
 use crate::plan::claims;
 use crate::reason::Reason;
-use crate::step::{PeerDiscovery, Plan};
+use crate::step::{Basis, PeerDiscovery, Plan};
 
 /// Deletes unbound PVCs that differ from `spec.storage`.
 pub(super) fn recreate_claims(
@@ -40,5 +40,7 @@ pub(super) fn shrink(effective: &EffectiveSpec, observed: &Observed, attempt: &A
         return None;
     }
     let reason = Reason::TooMany { have: names.len(), want: effective.replicas };
-    names.iter().find_map(|name| claims::discard(observed, name, reason.clone(), OperationKind::Form))
+    names.iter().find_map(|name| {
+        claims::discard(observed, name, Basis::NoQuorum, reason.clone(), OperationKind::Form)
+    })
 }

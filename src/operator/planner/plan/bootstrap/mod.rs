@@ -24,7 +24,7 @@ use crate::import::record;
 use crate::names::MemberName;
 use crate::observed::{BootstrapStage, Observed, PodState, VolumeAnnotations};
 use crate::reason::{Reason, WaitingOn};
-use crate::step::{InitialClusterState, Plan, StartOptions, Step};
+use crate::step::{Basis, InitialClusterState, Plan, StartOptions, Step};
 use kvorum_api::OperationKind;
 use kvorum_core::recovery::Epoch;
 
@@ -121,7 +121,12 @@ fn stop_pods_without_volumes(observed: &Observed, attempt: &Attempt) -> Option<P
     }
     let kind = OperationKind::Form;
     if let Some((name, _)) = running.clone().find(|(_, pod)| !pod.state.is_stopping()) {
-        return Some(act(Step::Stop { member: name.clone() }, attempt.reason(), kind, Some(name)));
+        return Some(act(
+            Step::Stop { member: name.clone(), basis: Basis::NoQuorum },
+            attempt.reason(),
+            kind,
+            Some(name),
+        ));
     }
     let members = running.map(|(name, _)| name.clone()).collect();
     Some(wait(attempt.reason(), Some(WaitingOn::Stopping { members }), Some(kind), None))
@@ -140,9 +145,12 @@ fn stop_obsolete(effective: &EffectiveSpec, observed: &Observed, attempt: &Attem
         attempt.names.iter().filter(is_obsolete).cloned().partition(is_stopping);
     let reason = attempt.reason();
     match stuck.first() {
-        Some(stuck) => {
-            Some(act(Step::Stop { member: stuck.clone() }, reason, OperationKind::Form, Some(stuck)))
-        }
+        Some(stuck) => Some(act(
+            Step::Stop { member: stuck.clone(), basis: Basis::NoQuorum },
+            reason,
+            OperationKind::Form,
+            Some(stuck),
+        )),
         None if stopping.is_empty() => None,
         None => {
             let waiting_on = WaitingOn::Stopping { members: stopping };

@@ -13,7 +13,7 @@ use crate::names::MemberName;
 use crate::observed::{BootstrapStage, Observed, Response, TokenState, Uninitialized};
 use crate::plan::action::{act, wait};
 use crate::reason::{Reason, Refusal, WaitingOn};
-use crate::step::{PeerDiscovery, Plan, Step};
+use crate::step::{Basis, PeerDiscovery, Plan, Step};
 
 /// The delay before a member is restarted after a refusal that may be temporary.
 const RETRY_AFTER: SignedDuration = SignedDuration::from_secs(60);
@@ -57,7 +57,7 @@ pub(super) fn plan(effective: &EffectiveSpec, observed: &Observed, attempt: &Att
     }
     let at = refused_since(observed, refusal).saturating_add(RETRY_AFTER).unwrap_or(Timestamp::MAX);
     if observed.now >= at {
-        let step = Step::Stop { member: name.clone() };
+        let step = Step::Stop { member: name.clone(), basis: Basis::NoQuorum };
         return Some(act(step, reason, OperationKind::Form, Some(name)));
     }
     let retry = Some(WaitingOn::Retry { at, what: advice.to_string() });

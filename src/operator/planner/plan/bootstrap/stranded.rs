@@ -9,7 +9,7 @@ use crate::names::MemberName;
 use crate::observed::Observed;
 use crate::plan::action::{act, wait};
 use crate::reason::{Reason, WaitingOn};
-use crate::step::{Plan, Step};
+use crate::step::{Basis, Plan, Step};
 
 /// Returns the next step for the first member that needs a new volume. An earlier rule handles the loss of a quorum of
 /// the granted volumes, after which a cluster may have been bootstrapped and lost.
@@ -21,7 +21,12 @@ pub(super) fn plan(observed: &Observed, attempt: &Attempt) -> Option<Plan> {
         if pod.state.is_stopping() {
             return wait_for(WaitingOn::Stopping { members: vec![name.clone()] });
         }
-        return Some(act(Step::Stop { member: name.clone() }, reason, kind, Some(name)));
+        return Some(act(
+            Step::Stop { member: name.clone(), basis: Basis::NoQuorum },
+            reason,
+            kind,
+            Some(name),
+        ));
     }
     if observed.volume(name)?.is_terminating() {
         return wait_for(WaitingOn::VolumeTerminating { member: name.clone() });

@@ -16,7 +16,7 @@ use crate::observed::{Observed, Volume};
 use crate::plan::action::act;
 use crate::plan::claims;
 use crate::reason::Reason;
-use crate::step::{Plan, Step};
+use crate::step::{Basis, Plan, Step};
 
 /// Plans the next cleanup. `change` is the change of members that is in progress.
 pub(crate) fn clean_up(
@@ -29,7 +29,12 @@ pub(crate) fn clean_up(
     for (name, pod) in observed.pods() {
         if is_removed(membership, name) && !pod.state.is_stopping() {
             let reason = Reason::PodWithoutMember { member: name.clone() };
-            return Some(act(Step::Stop { member: name.clone() }, reason, operation(name), Some(name)));
+            return Some(act(
+                Step::Stop { member: name.clone(), basis: Basis::NotVoter },
+                reason,
+                operation(name),
+                Some(name),
+            ));
         }
     }
     // A deleted local volume may not become available again, so a reservation also stays while a voter is unhealthy.

@@ -23,7 +23,7 @@ use crate::plan::action::{act, wait};
 use crate::plan::health::{self, Health};
 use crate::plan::{claims, safety, start_options};
 use crate::reason::{Reason, WaitingOn};
-use crate::step::{Plan, StartOptions, Step};
+use crate::step::{Basis, Plan, StartOptions, Step};
 
 /// A Pod normally gets its node within this time, including the provisioning of a volume.
 const PLACED_WITHIN: SignedDuration = SignedDuration::from_secs(30);
@@ -80,7 +80,12 @@ pub(super) fn find(effective: &EffectiveSpec, membership: &Membership<'_>, new: 
     let fields = outdated(pod, &effective.settings);
     if !fields.is_empty() {
         let reason = Reason::SettingsDiffer { member: name.clone(), fields };
-        return Room::Pending(act(Step::Stop { member: name.clone() }, reason, new.operation, subject));
+        return Room::Pending(act(
+            Step::Stop { member: name.clone(), basis: Basis::NotVoter },
+            reason,
+            new.operation,
+            subject,
+        ));
     }
     if is_placed(observed, &name) {
         return Room::Found(name);
@@ -180,7 +185,12 @@ pub(crate) fn delete_reservation_pod(membership: &Membership<'_>, new: Option<&N
             }
             _ => Reason::ReservationUnused { member },
         };
-        Some(act(Step::Stop { member: name.clone() }, reason, OperationKind::Restore, Some(name)))
+        Some(act(
+            Step::Stop { member: name.clone(), basis: Basis::NotVoter },
+            reason,
+            OperationKind::Restore,
+            Some(name),
+        ))
     })
 }
 
@@ -191,7 +201,7 @@ pub(crate) fn delete_waiting_pod(observed: &Observed, operation: OperationKind) 
     };
     let name = observed.reservations().map(|(name, _)| name).find(is_waiting)?;
     let reason = Reason::VotersGoFirst { member: name.clone() };
-    Some(act(Step::Stop { member: name.clone() }, reason, operation, Some(name)))
+    Some(act(Step::Stop { member: name.clone(), basis: Basis::NotVoter }, reason, operation, Some(name)))
 }
 
 /// Returns whether the reservation has given up its Pod for the rolling update in progress.
@@ -214,7 +224,7 @@ fn delete_failed_pod(membership: &Membership<'_>, successor: &MemberName, new: &
         (holds_node && is_overdue(observed, successor)) || successor_needs_quota(observed, new, failed);
     let has_had_time = pod.is_older(observed.now, health::timeout(observed).max(PLACED_WITHIN));
     let reason = Reason::SuccessorNeedsRoom { member: failed.clone(), successor: successor.clone() };
-    let stop = Step::Stop { member: failed.clone() };
+    let stop = Step::Stop { member: failed.clone(), basis: Basis::NotServing };
     (holds_room && has_had_time).then(|| act(stop, reason, new.operation, Some(failed)))
 }
 
@@ -237,7 +247,7 @@ pub(crate) fn next_turn(observed: &Observed, new: &NewMember, failed: &ListedMem
     };
     if is_overdue(observed, successor) {
         let reason = Reason::SuccessorNeedsRoom { member: failed.name.clone(), successor: successor.clone() };
-        let stop = Step::Stop { member: successor.clone() };
+        let stop = Step::Stop { member: successor.clone(), basis: Basis::NotVoter };
         return Turn::Successor(Some(act(stop, reason, new.operation, Some(&failed.name))));
     }
     let has_no_pod = observed.pod(successor).is_none_or(|pod| pod.state.is_stopping() && pod.node.is_none());

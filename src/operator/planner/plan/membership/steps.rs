@@ -14,7 +14,7 @@ use crate::observed::{MemberPod, PodState};
 use crate::plan::action::{act, wait};
 use crate::plan::{health, safety, start_options};
 use crate::reason::{Reason, WaitingOn};
-use crate::step::{Plan, Step};
+use crate::step::{Basis, Plan, Step};
 
 /// The time for an endpoint change to reach every node. kube-proxy needs about a second.
 const ENDPOINT_PROPAGATION: SignedDuration = SignedDuration::from_millis(1_500);
@@ -44,7 +44,12 @@ pub(super) fn promote(
     let fields = learner.outdated(&effective.settings);
     if learner.running() && !fields.is_empty() && health::cordoned_node(membership, learner).is_none() {
         let reason = Reason::SettingsDiffer { member: name.clone(), fields };
-        return act(Step::Stop { member: name.clone() }, reason, operation, Some(name));
+        return act(
+            Step::Stop { member: name.clone(), basis: Basis::NotVoter },
+            reason,
+            operation,
+            Some(name),
+        );
     }
     if let Some(waiting_on) = wait_for_sync(membership, learner) {
         let reason = Reason::LearnerCatchesUp { member: name.clone() };

@@ -11,7 +11,7 @@ use crate::observed::{MemberPod, Observed, Response};
 use crate::plan::action::act;
 use crate::plan::safety::quorum;
 use crate::reason::RecoveryStage;
-use crate::step::{Plan, Step};
+use crate::step::{Basis, Plan, Step};
 
 /// Stops every old voter that can be stopped. If the rest are no quorum, it stops the source, which starts the
 /// rebuild.
@@ -37,7 +37,7 @@ pub(super) fn fence(
     };
     let fencing = |plan| recovery_reason(members, RecoveryStage::Fencing, Some(plan));
     if let Some(name) = unfenced.iter().find(stoppable).and_then(|voter| voter.name.clone()) {
-        let stop = Step::Stop { member: name.clone() };
+        let stop = Step::Stop { member: name.clone(), basis: Basis::NoQuorum };
         return act(stop, fencing(plan), OperationKind::Recover, Some(&name));
     }
     if unfenced.len() >= quorum(members.voters().count()) {
@@ -46,7 +46,12 @@ pub(super) fn fence(
         return wait_at(members, RecoveryStage::Fencing, advice.into(), Some(plan));
     }
     let reason = recovery_reason(members, RecoveryStage::Begun { automatic }, Some(plan));
-    act(Step::Stop { member: source.clone() }, reason, OperationKind::Recover, Some(&source))
+    act(
+        Step::Stop { member: source.clone(), basis: Basis::NoQuorum },
+        reason,
+        OperationKind::Recover,
+        Some(&source),
+    )
 }
 
 /// Returns whether the member may vote in the old epoch, now or after a partition ends.

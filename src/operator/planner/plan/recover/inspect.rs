@@ -10,7 +10,7 @@ use crate::observed::{MemberPod, Observed, PodState};
 use crate::plan::action::act;
 use crate::plan::start_options;
 use crate::reason::{RecoveryStage, WaitingOn};
-use crate::step::{Plan, StartOptions, Step};
+use crate::step::{Basis, Plan, StartOptions, Step};
 
 /// Returns `None` once every survivor has reported its position, or once the time is up and a source exists. With the
 /// policy `Manual`, it stops no running member.
@@ -59,7 +59,7 @@ pub(super) fn inspect(
                 retry.get_or_insert(start);
             }
             Some(pod) if must_restart(pod) => {
-                let stop = Step::Stop { member: name.clone() };
+                let stop = Step::Stop { member: name.clone(), basis: Basis::NoQuorum };
                 return Some(act(stop, reason(), OperationKind::Recover, Some(name)));
             }
             Some(_) if keeps_waiting => pending.push(name.clone()),

@@ -12,7 +12,7 @@ use crate::observed::{BootstrapStage, Observed, PodState, Response, Volume, Volu
 use crate::plan::action::{act, wait};
 use crate::plan::start_options;
 use crate::reason::{Halt, Reason, RecoveryStage, WaitingOn};
-use crate::step::{Plan, StartOptions, Step};
+use crate::step::{Basis, Plan, StartOptions, Step};
 
 /// Returns the plan and the source of a rebuild that has started, unless the source is lost or has refused its token.
 pub(super) fn started_plan(observed: &Observed) -> Option<(&RecoveryPlan, MemberName)> {
@@ -47,7 +47,9 @@ pub(super) fn rebuild(
     let kind = OperationKind::Recover;
     let stop = |reason| match is_terminating(observed, source) {
         true => wait(reason, Some(wait_for_saved_source(source)), Some(kind), Some(source)),
-        false => act(Step::Stop { member: source.clone() }, reason, kind, Some(source)),
+        false => {
+            act(Step::Stop { member: source.clone(), basis: Basis::NoQuorum }, reason, kind, Some(source))
+        }
     };
     let runs = observed.pod(source).is_some_and(|pod| pod.state == PodState::Running);
     let source_has_token = observed.volume(source).is_some_and(|volume| has_token(volume, plan));

@@ -10,7 +10,7 @@ use crate::observed::Observed;
 use crate::plan::action::{act, wait};
 use crate::plan::restart;
 use crate::reason::{Reason, RecoveryStage};
-use crate::step::{Plan, Step};
+use crate::step::{Basis, Plan, Step};
 
 /// Restarts all members, and releases those in inspect-only mode once they could form a quorum.
 pub(super) fn revive(effective: &EffectiveSpec, observed: &Observed, members: &Members<'_>) -> Plan {
@@ -27,7 +27,7 @@ pub(super) fn revive(effective: &EffectiveSpec, observed: &Observed, members: &M
                     Some(&name),
                 );
             }
-            let stop = Step::Stop { member: name.clone() };
+            let stop = Step::Stop { member: name.clone(), basis: Basis::NoQuorum };
             return act(stop, reason, OperationKind::Restore, Some(&name));
         }
     }

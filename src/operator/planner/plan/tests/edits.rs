@@ -369,7 +369,7 @@ fn a_grown_volume_restarts_its_member() {
     let member = world.name(1);
     observed.pod_mut(&member).unwrap().quota_outdated = true;
     let plan = plan(&observed);
-    assert_eq!(plan.step, Step::Stop { member });
+    assert_eq!(plan.step, Step::Stop { member, basis: crate::step::Basis::Spare });
     assert!(plan.reason.to_string().ends_with("spec.storage.size"), "{}", plan.reason);
 }
 

@@ -66,7 +66,7 @@ fn stopping_a_voter_that_only_the_operator_cannot_reach_excludes_an_eviction() {
     world.hidden_from_operator.insert(hidden.clone());
     world.spec.snapshot_count = 500;
     let decision = world.decide();
-    assert_eq!(decision.plan.step, Step::Stop { member: hidden });
+    assert_eq!(decision.plan.step, Step::Stop { member: hidden, basis: crate::step::Basis::Spare });
     assert!(world.evict(&world.name(1)));
     world.act_late(&decision);
     assert_eq!(world.voters_down(), 1);

@@ -248,7 +248,7 @@ fn no_other_member_is_updated_until_the_first_reports_its_release() {
         let mut look = world.look();
         look.seen.state_mut(&first).release = None;
         let plan = world.reconcile_seeing(&look);
-        assert!(!matches!(&plan.step, Step::Stop { member } if *member != first), "{}", plan.reason);
+        assert!(!matches!(&plan.step, Step::Stop { member, .. } if *member != first), "{}", plan.reason);
         world.advance_all();
     }
     let waits = world.status.operation.as_ref().and_then(|operation| operation.waiting_on.clone());

@@ -215,7 +215,7 @@ fn a_removed_member_does_not_return_while_the_others_have_no_quorum() {
     let mut world = edited(3, |world| (world.spec.replicas, world.spec.snapshot_count) = (2, 500));
     let removed = world.name(2);
     world.stuck.insert(removed.clone());
-    world.settle_until(|plan| matches!(&plan.step, Step::Stop { member } if *member != removed));
+    world.settle_until(|plan| matches!(&plan.step, Step::Stop { member, .. } if *member != removed));
     world.lose_pod(&removed);
     let mut hibernating = world.clone();
     assert_eq!(reasons_until_ready(&mut world)[0], ConditionReason::Rolling);

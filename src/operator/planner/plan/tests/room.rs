@@ -6,6 +6,7 @@ use super::model::{Site, World};
 use super::stories::{changes, with_a_learner_about_to_start};
 use crate::effective::EffectiveSpec;
 use crate::observed::{Node, Observed, PodState, Topology};
+use crate::step::Basis;
 use crate::step::Step;
 
 const NODES: &[&str] = &["a1", "b1", "c1"];
@@ -88,10 +89,16 @@ fn a_successor_gets_a_new_pod_before_the_failed_voter_does() {
     world.wait(300);
     world.settle();
     world.wait(31);
-    assert_eq!(world.reconcile(1.0, true).step, Step::Stop { member: failed.clone() });
+    assert_eq!(
+        world.reconcile(1.0, true).step,
+        Step::Stop { member: failed.clone(), basis: Basis::NotServing }
+    );
     // The node becomes free while the successor's Pod is in the scheduler's backoff.
     world.lose_pod(&failed);
-    assert_eq!(world.reconcile(1.0, true).step, Step::Stop { member: successor.clone() });
+    assert_eq!(
+        world.reconcile(1.0, true).step,
+        Step::Stop { member: successor.clone(), basis: Basis::NotVoter }
+    );
     assert_eq!(world.reconcile(1.0, true).step, Step::Nothing);
     world.advance(&successor);
     assert_eq!([(); 2].map(|()| world.reconcile(1.0, true).step.to_string()), ["start db-3", "start db-1"]);

@@ -23,7 +23,7 @@ fn step(observed: &Observed) -> Step {
 fn copied_pods_are_stopped_and_only_inspected() {
     for origin in ["staging/db", "prod/other"] {
         let mut observed = copied(origin, 3);
-        assert!(matches!(step(&observed), Step::Hibernate { members } if members.len() == 3));
+        assert!(matches!(step(&observed), Step::Hibernate { members, .. } if members.len() == 3));
         for kind in [ConditionType::Ready, ConditionType::Available] {
             assert_condition(
                 &report_of(&observed),

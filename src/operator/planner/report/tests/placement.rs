@@ -90,7 +90,7 @@ fn the_new_member_avoids_full_domains_and_is_given_up_if_it_finds_no_node() {
 
     observed.now += SignedDuration::from_mins(2);
     observed.last_status = report_of(&observed).status;
-    assert_eq!(step(&observed), Step::Stop { member: start.member });
+    assert_eq!(step(&observed), Step::Stop { member: start.member, basis: crate::step::Basis::NotVoter });
     let mut later = Observed {
         last_status: observed.last_status,
         now: observed.now,

@@ -39,7 +39,7 @@ fn a_pod_on_a_retired_volume_is_stopped_and_causes_no_split() {
     observed.volume_mut(&stray).unwrap().annotations.as_mut().unwrap().retired = true;
     assert!(assess(&observed).has_stray_pod(&stray));
     observed.member_mut(&stray).status = Probe::NotAsked;
-    assert_eq!(step(&observed), Step::Stop { member: stray.clone() });
+    assert_eq!(step(&observed), Step::Stop { member: stray.clone(), basis: crate::step::Basis::WrongVolume });
     let status = report_of(&observed).status;
     assert_eq!(status.cluster_id.as_deref(), Some("c1"));
     assert_ne!(status.phase, Some(kvorum_api::Phase::Refused));

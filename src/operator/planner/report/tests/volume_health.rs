@@ -184,7 +184,7 @@ fn a_damaged_member_does_not_become_leader_and_keeps_its_intact_peers() {
 
     observed.clear_states();
     observed.spec.snapshot_count += 1;
-    assert_eq!(plan_of(&observed).step, Step::Stop { member: name(1) });
+    assert_eq!(plan_of(&observed).step, Step::Stop { member: name(1), basis: crate::step::Basis::Spare });
     damage(&mut observed, 2, 0);
     assert_eq!(plan_of(&observed).waiting_on, Some(WaitingOn::Repair { member: name(2) }));
 }

@@ -79,14 +79,14 @@ pub(super) async fn perform(
             try_join_all(patches).await.map(drop)
         }
         Step::Start(start_options) => platform.start(effective, found, start_options).await,
-        Step::Stop { member } => match found.pods.get(member) {
+        Step::Stop { member, .. } => match found.pods.get(member) {
             Some(pod) => platform.delete(pod, format!("delete Pod {member}")).await,
             None => Ok(()),
         },
         Step::ReleaseVolume { member, policy } => {
             platform.release_volume(observed, found, member, *policy).await
         }
-        Step::Hibernate { members } => {
+        Step::Hibernate { members, .. } => {
             let pods = members.iter().filter_map(|member| Some((member, found.pods.get(member)?)));
             let deleted = pods.map(|(member, pod)| platform.delete(pod, format!("delete Pod {member}")));
             try_join_all(deleted).await.map(drop)

@@ -270,12 +270,12 @@ impl Platform for Local {
                     written.map_err(|error| failed("write the volume metadata of", member, error))
                 })
             }
-            Step::Stop { member } => {
+            Step::Stop { member, .. } => {
                 self.processes.stop(&member.to_string());
                 Ok(())
             }
             Step::ReleaseVolume { member, policy } => self.release(member, *policy),
-            Step::Hibernate { members } => {
+            Step::Hibernate { members, .. } => {
                 members.iter().for_each(|member| self.processes.stop(&member.to_string()));
                 Ok(())
             }

@@ -87,9 +87,9 @@ impl World {
                 let issue = |grant: &'a Grant| call(move |world| world.issue_grant(grant, found));
                 grants.iter().map(record).chain(grants.iter().map(issue)).collect()
             }
-            Step::Stop { member } => vec![call(move |world| world.stop(member, found))],
+            Step::Stop { member, .. } => vec![call(move |world| world.stop(member, found))],
             // Hibernation gives up the quorum on purpose, so it skips the check in `stop`.
-            Step::Hibernate { members } => {
+            Step::Hibernate { members, .. } => {
                 members.iter().map(|member| call(move |world| world.terminate(member, found))).collect()
             }
             Step::Dismantle { policy } => dismantle(*policy, look),
