@@ -5,7 +5,7 @@
 
 use std::borrow::Cow;
 
-use kvorum_api::{KvorumClusterSpec, Retention};
+use kvorum_api::{KvorumClusterSpec, Protection, Retention};
 use kvorum_core::space::DEFAULT_QUOTA_BYTES;
 
 use crate::assess::assess;
@@ -21,7 +21,10 @@ pub struct EffectiveSpec {
     pub uid: String,
     /// The desired number of voters. It is at least one.
     pub replicas: usize,
+    /// The operator changes nothing, because of `spec.paused` or an omitted section.
     pub paused: bool,
+    /// The spec omits `networkPolicy`, so the NetworkPolicies stay as they are.
+    pub keeps_network_policies: bool,
     pub retention: Retention,
     /// The settings of a new Pod.
     pub settings: Settings,
@@ -53,6 +56,7 @@ impl EffectiveSpec {
             uid: uid.clone(),
             replicas: usize::try_from(spec.replicas).unwrap_or_default(),
             paused: assessment.is_paused(),
+            keeps_network_policies: assessment.omits(Protection::NetworkPolicy),
             retention: spec.storage.retention.clone(),
             settings: Settings::of(spec)
                 .with_tls(crate::tls::staged(observed))

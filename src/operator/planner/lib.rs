@@ -28,6 +28,7 @@ pub mod refusal;
 pub mod rewrites;
 
 pub mod advice;
+pub mod hold;
 pub mod reason;
 pub mod step;
 pub mod disruption;

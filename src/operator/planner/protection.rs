@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use kvorum_api::{DefaultTls, KvorumClusterSpec, Protection};
+use kvorum_api::{ConditionReason, DefaultTls, KvorumClusterSpec, NextAction, Protection};
 
 use crate::assess::{assess, default_section, is_set};
+use crate::hold::{Hold, Scope};
 use crate::names::Addressing;
 use crate::observed::Observed;
 use crate::settings::Settings;
@@ -69,15 +70,26 @@ pub(crate) fn default_tls_errors(observed: &Observed) -> Vec<String> {
     errors
 }
 
-/// Says which sections the spec omits. Returns `None` if it omits none.
-pub(crate) fn describe_omission(observed: &Observed) -> Option<String> {
-    if assess(observed).protections().omitted.is_empty() || observed.deleting {
+/// Returns `None` if the spec omits no section that protects the data.
+pub(crate) fn hold(observed: &Observed) -> Option<Hold> {
+    let assessment = assess(observed);
+    if assessment.protections().omitted.is_empty() || observed.deleting {
         return None;
     }
-    Some(format!(
-        "the spec omits {}, which the cluster's data is protected with; the operator changes nothing and starts \
-         no member",
+    let (scope, effect) = match assessment.is_held_by_omission() {
+        true => (Scope::Cluster, "the operator changes nothing and starts no member"),
+        false => (Scope::Section, "that protection stays as it is"),
+    };
+    let detail = format!(
+        "the spec omits {}, which the cluster's data is protected with; {effect}",
         omitted_fields(observed)
+    );
+    Some(Hold::new(
+        scope,
+        ConditionReason::ProtectionOmitted,
+        detail,
+        NextAction::StateProtection,
+        advise(observed),
     ))
 }
 

@@ -7,6 +7,7 @@ use jiff::Timestamp;
 use super::names::{MemberName, REPLACE};
 pub use super::refusal::Refusal;
 use crate::advice::Advice;
+use crate::hold::Hold;
 use kvorum_api::{ConditionReason, NextAction};
 use kvorum_core::recovery;
 use kvorum_core::types::{ClusterId, Release};
@@ -33,8 +34,6 @@ pub enum Reason {
     Form { members: usize },
     /// An initial member cannot bootstrap, and waiting does not help.
     FoundingRefused { refusal: Refusal, detail: String },
-    /// A quorum of the volumes was lost after their grants, so a cluster may have been bootstrapped and lost.
-    FoundingDiskLost { members: Vec<MemberName> },
     /// An initial member's node is gone, together with its volume, which held no data yet.
     InitialMemberNodeGone { member: MemberName, node: String },
     /// A volume was lost during bootstrap, which starts over with a new discovery token.
@@ -45,20 +44,14 @@ pub enum Reason {
     DiscoveryOver,
     /// A quorum of the volumes of a previous cluster with this name exists.
     Adopt { members: usize },
-    /// Existing PVCs are not adopted, because they hold no member's data, or other data than the spec asks for.
-    ForeignDisks { reason: ConditionReason, detail: String },
-    /// A backup store has, or may have, data of the new cluster.
-    EmptyStartRefused { reason: ConditionReason, detail: String },
+    /// Only the user can decide how to go on.
+    Held(Box<Hold>),
     /// All adopted volumes are empty, and a backup may replace them.
     EmptyVolumes,
-    /// The spec omits a section that protects the data.
-    ProtectionOmitted { detail: String },
     /// Owned resources differ from their desired state.
     Drift,
     /// Fewer than a quorum of the voters are healthy.
     QuorumLost { healthy: usize, voters: usize },
-    /// The members, their volumes or the status have different cluster IDs.
-    SplitIdentity { detail: String },
     /// A listed member has no Pod.
     MemberWithoutPod { member: MemberName },
     /// A member's Pod has terminated and must be recreated.
@@ -283,12 +276,6 @@ impl fmt::Display for Reason {
                 write!(f, "bootstrapping a cluster of {members} members")
             }
             Self::FoundingRefused { detail, .. } => f.write_str(detail),
-            Self::FoundingDiskLost { members } => write!(
-                f,
-                "the volume of {} was lost after its bootstrap grant and may have contained data; \
-                 refusing to bootstrap an empty cluster",
-                join_names(members)
-            ),
             Self::InitialMemberNodeGone { member, node } => write!(
                 f,
                 "node {node} was lost with the volume of {member} before bootstrap completed; \
@@ -309,9 +296,7 @@ impl fmt::Display for Reason {
             Self::Adopt { members } => {
                 write!(f, "adopting the volumes of {members} members of a previous cluster with this name")
             }
-            Self::ForeignDisks { detail, .. }
-            | Self::EmptyStartRefused { detail, .. }
-            | Self::ProtectionOmitted { detail } => f.write_str(detail),
+            Self::Held(hold) => f.write_str(&hold.detail),
             Self::EmptyVolumes => f.write_str("all adopted volumes are empty"),
             Self::UnusedVolume { member } => write!(f, "PVC {member} of a previous resource was never used"),
             Self::TlsChanged { enable: true } => f.write_str("enabling TLS"),
@@ -355,7 +340,6 @@ impl fmt::Display for Reason {
                     voters / 2 + 1
                 )
             }
-            Self::SplitIdentity { detail } => f.write_str(detail),
             Self::MemberWithoutPod { member } => write!(f, "{member} is not running"),
             Self::PodTerminated { member, detail } => write!(f, "{member} terminated: {detail}"),
             Self::PodOutdated { member, detail } => {
@@ -649,6 +633,6 @@ impl Halt {
     }
 }
 
-fn join_names(members: &[MemberName]) -> String {
+pub(crate) fn join_names(members: &[MemberName]) -> String {
     members.iter().map(MemberName::to_string).collect::<Vec<_>>().join(", ")
 }

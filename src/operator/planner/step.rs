@@ -14,6 +14,7 @@ use super::names::MemberName;
 use super::observed::{Avoid, VolumeAnnotations};
 use super::reason::{Reason, WaitingOn};
 use super::settings::Settings;
+use crate::hold::Hold;
 use crate::reported::EventReason;
 
 /// The next step, its reason, and what the operation waits for.
@@ -247,6 +248,13 @@ enum Target<'a> {
 }
 
 impl Plan {
+    pub(crate) fn hold(&self) -> Option<&Hold> {
+        match &self.reason {
+            Reason::Held(hold) => Some(hold),
+            _ => None,
+        }
+    }
+
     /// Returns whether the plan only syncs owned resources. Adopting volumes does not count.
     pub fn is_sync(&self) -> bool {
         self.reason == Reason::Drift

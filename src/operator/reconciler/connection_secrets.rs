@@ -46,6 +46,10 @@ impl<P: Platform> ConnectionSync<'_, P> {
                 record(&mut view, &target, problem);
             }
         }
+        // A manifest without `auth` cannot list the Secrets of its users.
+        if kvorum_planner::auth::is_omitted(self.observed) {
+            return view;
+        }
         for target in removed {
             match self.withdraw(&target).await {
                 Ok(()) => drop(view.filled.remove(&target)),

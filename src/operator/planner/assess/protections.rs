@@ -7,7 +7,7 @@
 //! |---|---|---|
 //! | set | either | It applies |
 //! | listed in `spec.disable` | either | It is turned off, also if a later spec no longer lists it. It stays recorded until then |
-//! | omitted | yes | The operator changes nothing until the spec sets or disables it |
+//! | omitted | yes | It stays as it is until the spec sets or disables it. See [`Assessment::is_held_by_omission`] |
 //! | omitted | no | The cluster does not have it. For `tls`, the default of the cluster's creation applies |
 //!
 //! A new cluster gets mutual TLS, or only between its members if it has `auth`. A record can be outdated or erased, so
@@ -17,7 +17,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-use kvorum_api::{DefaultTls, KvorumClusterSpec, Protection, TlsSpec};
+use kvorum_api::{DefaultTls, InPlacePhase, KvorumClusterSpec, Protection, TlsSpec};
 
 use super::Assessment;
 use super::recorded::{Recorded, is_established};
@@ -82,7 +82,27 @@ impl<'a> Assessment<'a> {
 
     /// Returns whether the operator must change nothing, because of `spec.paused` or an omitted section.
     pub fn is_paused(&self) -> bool {
-        self.observed.spec.paused || !self.protections().omitted.is_empty()
+        self.observed.spec.paused || self.is_held_by_omission()
+    }
+
+    pub fn omits(&self, section: Protection) -> bool {
+        !is_set(&self.observed.spec, section) && self.protections().omitted.contains(&section)
+    }
+
+    /// Returns whether an omitted section stops all work, and not only its own sync.
+    ///
+    /// No member can start without the settings of `tls`. A resource that has yet to adopt its volumes has no
+    /// NetworkPolicy and no users to leave as they are. A restore brings other users, and only `auth` says which may stay.
+    pub(crate) fn is_held_by_omission(&self) -> bool {
+        let observed = self.observed;
+        let omitted = self.protections().omitted;
+        let is_restoring = || match observed.current_restore() {
+            Some(current) => matches!(current.phase, InPlacePhase::Stopping | InPlacePhase::Restoring),
+            None => observed.recorded_restore().is_pending,
+        };
+        omitted.contains(&Protection::Tls)
+            || (!omitted.is_empty() && !is_established(observed))
+            || (omitted.contains(&Protection::Auth) && is_restoring())
     }
 
     /// Returns what the volumes must record about the cluster's protections.

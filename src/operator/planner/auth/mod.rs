@@ -94,6 +94,7 @@ pub(crate) fn members_need_credentials(observed: &Observed) -> bool {
         && !any_member_has_credentials(observed);
     observed.memory().auth.is_some()
         || is_disabling_auth(observed)
+        || is_omitted(observed)
         || has_imported_data(observed)
         || spec_needs_credentials(observed) && !awaits_secret
 }
@@ -113,12 +114,19 @@ fn any_member_has_credentials(observed: &Observed) -> bool {
     observed.pods().any(|(_, pod)| pod.settings.has_credentials())
 }
 
-/// Returns whether `spec.auth` is set or its removal is unfinished.
+/// Returns whether the cluster has auth, and the spec neither sets nor disables it. Users, roles and tenants then stay
+/// as they are.
+pub fn is_omitted(observed: &Observed) -> bool {
+    assess(observed).omits(Protection::Auth)
+}
+
+/// Returns whether `spec.auth` is set or omitted, or its removal is unfinished.
 pub fn is_managed(observed: &Observed) -> bool {
     observed.spec.auth.is_some()
         || observed.memory().auth.is_some()
         || observed.members.values().any(Member::requires_auth)
         || is_disabling_auth(observed)
+        || is_omitted(observed)
 }
 
 /// Returns whether the status says that auth was turned off, although a restore may have enabled it again.
@@ -138,6 +146,9 @@ pub fn is_required(observed: &Observed, stored: Option<bool>) -> bool {
     }
     let was_required = stored.unwrap_or_else(|| any_member_has_credentials(observed));
     let is_enabled = observed.memory().auth.is_some_and(|auth| auth.enabled);
+    if is_omitted(observed) {
+        return stored != Some(false) || is_enabled;
+    }
     let is_serving = observed.cluster_id().is_some() && observed.has_pods() && !observed.awaits_import();
     observed.spec.auth.is_some() && (was_required || is_enabled || !is_serving)
 }
@@ -150,12 +161,18 @@ pub fn users_to_admit(observed: &Observed, was_listed: bool, is_synced: bool) ->
     // The users of a migration's source apply until it is finished.
     let is_migrating = assess(observed).origin().migration().is_some()
         && (observed.awaits_import() || observed.has_way_back());
-    let spec = observed.spec.auth.as_ref().filter(|_| !is_migrating)?;
+    let declared = match (&observed.spec.auth, observed.memory().auth) {
+        _ if is_migrating => return None,
+        (Some(spec), _) => spec.users.iter().map(|user| user.name.as_str()).collect(),
+        (None, Some(last)) if is_omitted(observed) => {
+            last.users.iter().map(|user| user.name.as_str()).collect()
+        }
+        (None, _) => return None,
+    };
     let may_rewind = observed.awaits_import()
         || !observed.previous_volumes().is_empty()
         || observed.memory().recovery.is_some_and(|recovery| recovery.plan.is_some());
-    (may_rewind || was_listed && !is_synced)
-        .then(|| spec.users.iter().map(|user| user.name.as_str()).collect())
+    (may_rewind || was_listed && !is_synced).then_some(declared)
 }
 
 /// Returns whether members deny the operator's requests and no leader reports on their health.
@@ -170,6 +187,7 @@ pub fn may_sync(observed: &Observed) -> bool {
     let is_stated =
         observed.spec.auth.is_some() || assess(observed).protections().disabled.contains(&Protection::Auth);
     observed.auth.enabled.is_some_and(|is_enabled| is_stated || !is_enabled)
+        && !is_omitted(observed)
         && !assess(observed).is_paused()
         && !observed.deleting
         && blocker(observed).is_none()
@@ -184,6 +202,7 @@ pub fn needs_polling(observed: &Observed) -> bool {
         None => observed.members.values().any(Member::requires_auth),
     };
     is_pending
+        && !is_omitted(observed)
         && observed.auth.credential_error.is_none()
         && !assess(observed).is_paused()
         && !observed.awaits_import()

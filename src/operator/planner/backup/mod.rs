@@ -21,6 +21,7 @@ pub mod schedule;
 mod tests;
 pub mod unrelated;
 
+use crate::hold::Hold;
 use crate::reported::BackupReason;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -46,14 +47,6 @@ const CLUSTER_IMPORTING: &str = BackupReason::ClusterImporting.name();
 /// The cluster waits for the user to say which data it starts with.
 const CLUSTER_WAITING: &str = BackupReason::ClusterWaiting.name();
 pub const CLUSTER_HIBERNATED: &str = BackupReason::ClusterHibernated.name();
-
-/// The reasons of a cluster that make its schedule report [`CLUSTER_WAITING`].
-const WAITING_REASONS: [ConditionReason; 4] = [
-    ConditionReason::BackupsExist,
-    ConditionReason::PredecessorHasData,
-    ConditionReason::StoreUnreadable,
-    ConditionReason::RestorePointDiffers,
-];
 
 /// Returns the store's URL as seen from a Pod.
 pub fn store_url(store: &BackupStore) -> String {
@@ -137,7 +130,7 @@ impl ClusterState {
             } else {
                 Self::Serving
             }
-        } else if WAITING_REASONS.iter().any(|reason| has(ConditionType::Degraded, *reason)) {
+        } else if Hold::ABOUT_FIRST_DATA.iter().any(|reason| has(ConditionType::Degraded, *reason)) {
             Self::Unavailable(cause(CLUSTER_WAITING, "has not started; see its status.nextStep"))
         } else if must_import && !is_true(ConditionType::DataImported) {
             Self::Unavailable(cause(CLUSTER_IMPORTING, "has not completed its restore or migration"))

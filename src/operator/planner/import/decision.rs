@@ -54,7 +54,8 @@ pub(super) fn is_stopped(observed: &Observed) -> Option<&'static str> {
 /// Returns why no job may start now.
 pub(super) fn blocker(observed: &Observed) -> Option<&'static str> {
     let blockers = [
-        (assess(observed).is_paused(), "spec.paused is set"),
+        (observed.spec.paused, "spec.paused is set"),
+        (assess(observed).is_paused(), "the spec omits a section that protects the data"),
         (observed.list().is_none(), "the members have no quorum"),
         (
             observed.client_endpoint_ready == Some(false) && observed.job_members().is_empty(),

@@ -22,7 +22,11 @@ pub(super) fn blocker(observed: &Observed) -> Option<String> {
     let is_halted = observed.memory().phase == Some(Phase::Halted) && observed.list().is_some();
     let lowers = observed.spec.recovery.restore.as_ref().is_some_and(|request| request.lower_revisions);
     let blockers = [
-        (assess(observed).is_paused(), "spec.paused is true; set it to false"),
+        (observed.spec.paused, "spec.paused is true; set it to false"),
+        (
+            assess(observed).is_paused() || crate::auth::is_omitted(observed),
+            "the spec omits a section that protects the data; set or disable it, as status.nextStep says",
+        ),
         (observed.spec.hibernate, "spec.hibernate is true; set it to false"),
         (
             observed.memory().cluster_id.is_none(),

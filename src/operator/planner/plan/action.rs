@@ -1,15 +1,19 @@
-//! Constructors for the three kinds of [`Plan`]: act now, wait, or stay idle.
+//! Constructors for the four kinds of [`Plan`]: act now, wait, ask the user, or stay idle.
 
 use std::time::Duration;
 
 use kvorum_api::OperationKind;
 
+use crate::hold::{Hold, Scope};
 use crate::names::MemberName;
 use crate::reason::{Reason, WaitingOn};
 use crate::step::{Plan, Step};
 
 /// Poll interval for progress that causes no watch event, such as a learner catching up.
 const CHECK_WAITING_AFTER: Duration = Duration::from_millis(500);
+
+/// The user may answer a hold by editing a schedule, which causes no reconcile of the cluster.
+const CHECK_HELD_AFTER: Duration = Duration::from_secs(2);
 
 /// Health check interval of an idle cluster.
 const CHECK_STEADY_AFTER: Duration = Duration::from_secs(10);
@@ -40,6 +44,16 @@ pub(super) fn wait(
         operation,
         member: member.cloned(),
         check_again_after: CHECK_WAITING_AFTER,
+    }
+}
+
+/// Returns a plan that waits for the user's answer.
+pub(super) fn ask(hold: Hold) -> Plan {
+    let waiting_on = Some(hold.advice.clone().into());
+    let operation = (hold.scope == Scope::Bootstrap).then_some(OperationKind::Form);
+    Plan {
+        check_again_after: CHECK_HELD_AFTER,
+        ..wait(Reason::Held(Box::new(hold)), waiting_on, operation, None)
     }
 }
 

@@ -15,12 +15,13 @@ use jiff::SignedDuration;
 use kvorum_api::{ConditionReason, NextAction, OperationKind};
 use kvorum_core::recovery::Position;
 
-use super::action::{act, wait};
+use super::action::{act, ask, wait};
 use super::{health, start_options};
 use crate::advice::Advice;
 use crate::assess::previous::UNKNOWN_OWNER;
 use crate::assess::{AssessedVolume, VolumeRole, assess};
 use crate::effective::EffectiveSpec;
+use crate::hold::{Hold, Scope};
 use crate::names::MemberName;
 use crate::observed::{Observed, Response, Volume, VolumeAnnotations};
 use crate::reason::{Reason, WaitingOn};
@@ -144,12 +145,12 @@ fn read(effective: &EffectiveSpec, observed: &Observed, name: &MemberName) -> Pl
 
 fn refuse_empty(member: MemberName) -> Plan {
     let detail = format!("volume {member} already exists and holds no member's data");
-    wait(
-        Reason::ForeignDisks { reason: ConditionReason::ForeignDisks, detail },
-        Some(Advice::RemoveVolume { member }.into()),
-        None,
-        None,
-    )
+    ask(Hold {
+        reason: ConditionReason::ForeignDisks,
+        detail,
+        advice: Advice::RemoveVolume { member },
+        scope: Scope::Volumes,
+    })
 }
 
 fn report_unreadable(member: &MemberName, cause: &str) -> WaitingOn {

@@ -3,14 +3,12 @@
 //!
 //! [`crate::import::stores`] reads the backup stores, and [`crate::import::point`] compares the restore points.
 
-use std::time::Duration;
-
 use kvorum_api::{ConditionReason, NextAction, OperationKind};
 
-use super::action::wait;
+use super::action::{ask, wait};
 use super::discard;
-use crate::advice::Advice;
 use crate::assess::assess;
+use crate::hold::{Hold, Scope};
 use crate::import::point;
 use crate::import::stores::{Clearance, Purpose, clearance, purpose};
 use crate::names::{PREDECESSOR_CLAIM, RELEASE_LABEL};
@@ -18,19 +16,21 @@ use crate::observed::Observed;
 use crate::reason::{Reason, WaitingOn};
 use crate::step::Plan;
 
-/// The user may resolve a refusal by editing a schedule, which causes no reconcile of the cluster.
-const CHECK_REFUSED_AFTER: Duration = Duration::from_secs(2);
-
 /// Plans for existing volumes that must not start, or that are discarded for a new cluster.
 pub(super) fn check_volumes(observed: &Observed) -> Option<Plan> {
     if observed.is_discarding() {
         return discard::plan(observed, false);
     }
     if let Some(detail) = point::describe_conflict(observed) {
-        let message = point::advise_on_conflict(observed);
-        let advice = Advice::Reported { action: NextAction::KeepOrDiscardVolumes, message };
-        let reason = Reason::ForeignDisks { reason: ConditionReason::RestorePointDiffers, detail };
-        return Some(poll_slowly(wait(reason, Some(advice.into()), None, None)));
+        let reason = ConditionReason::RestorePointDiffers;
+        let advice = point::advise_on_conflict(observed);
+        return Some(ask(Hold::new(
+            Scope::Volumes,
+            reason,
+            detail,
+            NextAction::KeepOrDiscardVolumes,
+            advice,
+        )));
     }
     // Without a backup, the recovery reports the loss.
     let may_restore = purpose(observed) == Some(Purpose::EmptyVolumes)
@@ -53,10 +53,7 @@ pub(super) fn hold_empty_start(observed: &Observed, reason: Reason) -> Option<Pl
         Clearance::Empty => None,
         Clearance::Reading | Clearance::Restore => Some(wait_for_stores(reason)),
         Clearance::Refused(refusal) => {
-            let advice =
-                Advice::Reported { action: NextAction::RestoreOrStartEmpty, message: refusal.advice };
-            let reason = Reason::EmptyStartRefused { reason: refusal.reason, detail: refusal.detail };
-            Some(poll_slowly(wait(reason, Some(advice.into()), Some(OperationKind::Form), None)))
+            Some(refuse_empty_start(refusal.reason, refusal.detail, refusal.advice))
         }
     }
 }
@@ -72,15 +69,13 @@ fn refuse_beside(claim: &str) -> Plan {
          migration.ignoreSource, which removes the annotation {PREDECESSOR_CLAIM}; with the chart kvorum-cluster, \
          remove the label {RELEASE_LABEL} from the old PVCs instead"
     );
-    let advice = Advice::Reported { action: NextAction::RestoreOrStartEmpty, message };
-    let reason = Reason::EmptyStartRefused { reason: ConditionReason::PredecessorHasData, detail };
-    poll_slowly(wait(reason, Some(advice.into()), Some(OperationKind::Form), None))
+    refuse_empty_start(ConditionReason::PredecessorHasData, detail, message)
+}
+
+fn refuse_empty_start(reason: ConditionReason, detail: String, advice: String) -> Plan {
+    ask(Hold::new(Scope::Bootstrap, reason, detail, NextAction::RestoreOrStartEmpty, advice))
 }
 
 fn wait_for_stores(reason: Reason) -> Plan {
     wait(reason, Some(WaitingOn::Stores), Some(OperationKind::Form), None)
-}
-
-fn poll_slowly(plan: Plan) -> Plan {
-    Plan { check_again_after: CHECK_REFUSED_AFTER, ..plan }
 }

@@ -7,15 +7,21 @@ use std::collections::BTreeMap;
 
 use kvorum_api::OperationKind;
 
-use super::action::{act, wait};
+use super::action::{act, ask, wait};
 use crate::assess::{VolumeRole, assess};
 use crate::backup::whole_seconds;
+use crate::hold::{Hold, Scope};
 use crate::observed::{Member, Observed, VolumeAnnotations};
+use crate::protection;
 use crate::reason::{Reason, WaitingOn};
 use crate::step::{Basis, Plan, Step};
 
 /// Retires the volumes, and then stops the Pods. The last plan makes the status forget the cluster.
 pub(super) fn plan(observed: &Observed, is_lost: bool) -> Option<Plan> {
+    // The new cluster could not apply a section that the spec omits.
+    if let Some(hold) = protection::hold(observed) {
+        return Some(ask(Hold { scope: Scope::Cluster, ..hold }));
+    }
     let reason = Reason::BeginEmpty { cluster: observed.cluster_id()?, is_lost };
     let operation = OperationKind::Recover;
     let mut volume_annotations = BTreeMap::new();

@@ -31,7 +31,6 @@ mod initial_members;
 mod start_options;
 mod lockout;
 mod membership;
-mod omission;
 mod leader_zone;
 mod retime;
 mod quarantine;
@@ -59,14 +58,16 @@ pub(super) use recover::compare_with_backups;
 pub use recover::record_guard;
 pub(super) use recover::{record, record_change, withdraw_proof};
 
-use self::action::idle;
+use self::action::{ask, idle};
 use self::membership::{Change, Progress};
 use self::restart::Restarts;
 use self::rules::Rule::{self, CleanUp, Decide, Otherwise, Review, Sync};
 use self::rules::{evaluate, has_failed};
 use crate::effective::EffectiveSpec;
+use crate::hold::Scope;
 use crate::observed::Observed;
 use crate::observed::membership::Membership;
+use crate::protection;
 use crate::reason::Reason;
 use crate::step::{Plan, Step};
 use kvorum_api::OperationKind;
@@ -111,8 +112,8 @@ impl<'a> Cluster<'a> {
         Decide(|c| deletion::plan(c.spec, c.observed)),
         // Stop the members if they run without the TLS that their data requires.
         Decide(|c| tls::follow_data(c.observed)),
-        // The user has dropped a protection from the spec, or paused the operator.
-        Decide(|c| omission::plan(c.observed)),
+        // The user has dropped a protection that the members need from the spec, or paused the operator.
+        Decide(|c| protection::hold(c.observed).filter(|hold| hold.scope == Scope::Cluster).map(ask)),
         Decide(|c| c.spec.paused.then(|| idle(Reason::Paused))),
         // Members must stop if they run on retired or copied volumes, or if a restore replaces their data.
         CleanUp(|c| strays::plan(c.observed)),

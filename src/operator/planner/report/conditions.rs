@@ -9,6 +9,7 @@ use kvorum_api::{
 use super::outcome::{Outcome, Transfers};
 use super::{data, diagnosis, feature_level, network, placement, rollout, volume_health};
 use crate::condition::{Verdict, transition_time};
+use crate::hold::Hold;
 use crate::names::REPLACE;
 use crate::names::SERVICE_ALIAS;
 use crate::observed::membership::{ListedMember, Membership};
@@ -25,6 +26,7 @@ pub(super) fn conditions(
     outcome: Outcome<'_>,
     pending: &[PendingChange],
     Transfers { import, in_place, .. }: &Transfers,
+    hold: Option<&Hold>,
     is_restarting: bool,
 ) -> Vec<Condition> {
     let available = match membership {
@@ -69,7 +71,7 @@ pub(super) fn conditions(
         (ConditionType::Available, available),
         (ConditionType::Progressing, progressing),
         (ConditionType::Degraded, degraded),
-        (ConditionType::MembershipDrift, membership_drift(membership, outcome)),
+        (ConditionType::MembershipDrift, membership_drift(membership)),
         (ConditionType::ClockSkew, network::clock_skew(observed)),
         (ConditionType::TimingMismatch, network::timing_mismatch(observed)),
         (ConditionType::DataDiffers, data_differs),
@@ -108,7 +110,7 @@ pub(super) fn conditions(
         .map(|(kind, verdict)| {
             (kind, super::in_place::adjust(observed, &in_place.status, outcome.plan(), kind, verdict))
         })
-        .map(|(kind, verdict)| (kind, super::protections::adjust(observed, outcome.plan(), kind, verdict)))
+        .map(|(kind, verdict)| (kind, super::hold::adjust(observed, hold, kind, verdict)))
         .chain(import.iter().flat_map(super::import::conditions));
     conditions
         .map(|(kind, verdict)| {
@@ -192,11 +194,6 @@ fn available(observed: &Observed, membership: Option<&Membership<'_>>, outcome: 
     };
     if let Some(plan) = outcome.plan().filter(wakes) {
         return Verdict::new(ConditionStatus::False, ConditionReason::Waking, plan.reason.to_string());
-    }
-    if let Some(Reason::ForeignDisks { reason: reason @ ConditionReason::RestorePointDiffers, detail }) =
-        outcome.plan().map(|plan| &plan.reason)
-    {
-        return Verdict::new(ConditionStatus::False, *reason, detail);
     }
     if observed.cluster_id().is_none() || observed.is_discarding() {
         return Verdict::new(ConditionStatus::False, NotFormed, "the cluster is not bootstrapped yet");
@@ -288,14 +285,6 @@ fn degraded(
         Reason::CredentialRejected { detail } => {
             return degraded(ConditionReason::CredentialRejected, detail.clone());
         }
-        Reason::ForeignDisks { reason: ConditionReason::ForeignDisks, detail } => {
-            return degraded(ConditionReason::ForeignDisks, detail.clone());
-        }
-        // A GitOps tool shows only this message, so it includes the advice.
-        Reason::ForeignDisks { reason, detail } | Reason::EmptyStartRefused { reason, detail } => {
-            let advice = plan.waiting_on.as_ref().and_then(WaitingOn::manual_action).unwrap_or_default();
-            return degraded(*reason, format!("{detail}; {advice}"));
-        }
         Reason::BeginEmpty { is_lost: false, .. } => return no_problems(),
         Reason::FoundingRefused { refusal, .. } => {
             return degraded(refusal.condition(), plan.reason.to_string());
@@ -305,13 +294,7 @@ fn degraded(
             let message = format!("{}{}", plan.reason, waits.unwrap_or_default());
             return degraded(why.condition(), message);
         }
-        Reason::FoundingDiskLost { .. } => {
-            return degraded(ConditionReason::FoundingDiskLost, plan.reason.to_string());
-        }
         Reason::DataLost { .. } => return degraded(ConditionReason::DataLost, plan.reason.to_string()),
-        Reason::SplitIdentity { .. } => {
-            return degraded(ConditionReason::MembershipDrift, plan.reason.to_string());
-        }
         _ => {}
     }
     let Some(membership) = membership else {
@@ -394,12 +377,7 @@ fn foreign(membership: &Membership<'_>) -> String {
 }
 
 /// Reports members that the operator did not create.
-fn membership_drift(membership: Option<&Membership<'_>>, outcome: Outcome<'_>) -> Verdict {
-    let drifted =
-        |message: String| Verdict::new(ConditionStatus::True, ConditionReason::MembershipDrift, message);
-    if let Some(reason @ Reason::SplitIdentity { .. }) = outcome.plan().map(|plan| &plan.reason) {
-        return drifted(reason.to_string());
-    }
+fn membership_drift(membership: Option<&Membership<'_>>) -> Verdict {
     match membership {
         None => {
             let message = "no member returned the member list".to_owned();
@@ -409,7 +387,9 @@ fn membership_drift(membership: Option<&Membership<'_>>, outcome: Outcome<'_>) -
             let message = "all members are managed by the operator".to_owned();
             Verdict::new(ConditionStatus::False, ConditionReason::Settled, message)
         }
-        Some(membership) => drifted(foreign(membership)),
+        Some(membership) => {
+            Verdict::new(ConditionStatus::True, ConditionReason::MembershipDrift, foreign(membership))
+        }
     }
 }
 

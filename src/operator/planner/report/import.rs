@@ -10,7 +10,7 @@ use kvorum_api::{
 
 use crate::assess::assess;
 use crate::condition::{Event, Verdict};
-use crate::import::stores::{self, Clearance};
+use crate::import::stores;
 use crate::import::{Decision, record};
 use crate::names::CLUSTER_LABEL;
 use crate::observed::{Identity, Observed};
@@ -114,13 +114,8 @@ fn describe_abandoned_standby(observed: &Observed) -> String {
     )
 }
 
-/// Names the import instead of `Unavailable` while the members have a quorum. A bootstrap that waits because backups
-/// exist is `Refused`, because only the user can end that wait.
+/// Names the import instead of `Unavailable` while the members have a quorum.
 pub(super) fn phase(observed: &Observed, phase: Phase) -> Phase {
-    let has_backups = |clearance| matches!(clearance, Clearance::Refused(refusal) if refusal.reason == ConditionReason::BackupsExist);
-    if phase == Phase::Forming && stores::clearance(observed).is_some_and(has_backups) {
-        return Phase::Refused;
-    }
     let is_hidden = phase == Phase::Unavailable
         || observed.is_forwarding() && matches!(phase, Phase::Running | Phase::Pending);
     if !is_hidden || !observed.awaits_import() || observed.list().is_none() {

@@ -9,6 +9,7 @@ mod data;
 mod diagnosis;
 mod feature_level;
 mod history;
+mod hold;
 mod import;
 mod in_place;
 mod members;
@@ -45,6 +46,7 @@ use super::reason::{Reason, TO_THE_SECOND, WaitingOn};
 use super::step::{Plan, Step};
 use super::timing;
 use crate::assess::assess;
+use crate::hold::{Hold, Scope};
 use crate::reason::RecoveryStage;
 use crate::reported::EventReason;
 
@@ -151,17 +153,26 @@ pub fn report_with_transfers(observed: &Observed, outcome: Outcome<'_>, transfer
     };
     let members = members::members(observed, membership.as_ref(), outcome.plan().map(|plan| &plan.step));
     let ready = members::healthy_voters(observed, membership.as_ref());
-    let is_omitted = !assess(observed).protections().omitted.is_empty();
+    let hold = hold::find(observed, outcome);
+    let hold = hold.as_ref();
+    let scope = hold.map(|hold| hold.scope);
     let pending = match outcome {
-        _ if is_omitted => Vec::new(),
+        _ if scope == Some(Scope::Cluster) => Vec::new(),
         Outcome::Refused { .. } => observed.last_status.pending_changes.clone(),
         Outcome::Planned { effective, .. } => {
             let unconfirmed = in_place::pending(observed, &transfers.in_place.status);
             members::pending_changes(effective, observed).into_iter().chain(unconfirmed).collect()
         }
     };
-    let conditions =
-        conditions::conditions(observed, membership.as_ref(), outcome, &pending, transfers, is_restarting);
+    let conditions = conditions::conditions(
+        observed,
+        membership.as_ref(),
+        outcome,
+        &pending,
+        transfers,
+        hold,
+        is_restarting,
+    );
     let (restore, migration) = import::status(observed, transfers.import.as_ref());
     let pending_confirmation = transfers.import.as_ref().and_then(|decision| decision.confirmation.clone());
     let operation = operation(observed, outcome);
@@ -172,15 +183,14 @@ pub fn report_with_transfers(observed: &Observed, outcome: Outcome<'_>, transfer
     let discarded = outcome.plan().is_some_and(is_discarded);
     let status = KvorumClusterStatus {
         observed_generation: observed.generation,
-        phase: Some(import::phase(observed, phase(&conditions, outcome))),
+        phase: hold
+            .and_then(Hold::phase)
+            .or_else(|| Some(import::phase(observed, phase(&conditions, outcome)))),
         restore,
         migration,
-        cluster_id: match outcome.plan() {
+        cluster_id: match scope {
             // With the ID of volumes that are not adopted, the next reconcile would skip the bootstrap.
-            Some(Plan { reason: Reason::ForeignDisks { .. } | Reason::SplitIdentity { .. }, .. }) => {
-                observed.last_status.cluster_id.clone()
-            }
-            _ if is_omitted => observed.last_status.cluster_id.clone(),
+            Some(Scope::Volumes | Scope::Cluster) => observed.last_status.cluster_id.clone(),
             _ if discarded => None,
             _ => observed.cluster_id().map(|id| id.to_string()),
         },
@@ -248,7 +258,7 @@ pub fn report_with_transfers(observed: &Observed, outcome: Outcome<'_>, transfer
     };
     let mut status = in_place::apply(observed, transfers.in_place.status.clone(), status);
     status.next_step =
-        next_step::advice(&status, outcome.plan(), observed.now).map(|advice| advice.to_status());
+        next_step::advice(&status, outcome.plan(), hold, observed.now).map(|advice| advice.to_status());
     let status = defer_next_ordinal(status, &observed.last_status);
     let is_quiet = outcome.plan().is_some_and(|plan| rollout::is_quiet_wait(plan, is_restarting));
     let event = event(observed, &status, outcome).filter(|event| event.warning || !is_quiet);
@@ -371,10 +381,7 @@ fn phase(conditions: &[kvorum_api::Condition], outcome: Outcome<'_>) -> Phase {
         (Reason::Halted { .. }, _) => Phase::Halted,
         (Reason::Hibernated, None) => Phase::Hibernated,
         (_, Some(OperationKind::Hibernate | OperationKind::Wake)) => Phase::Changing,
-        (Reason::ForeignDisks { .. } | Reason::SplitIdentity { .. }, _) => Phase::Refused,
-        (Reason::ProtectionOmitted { .. }, _) => Phase::Refused,
-        (Reason::EmptyStartRefused { reason: ConditionReason::PredecessorHasData, .. }, _) => Phase::Refused,
-        (Reason::FoundingRefused { .. } | Reason::FoundingDiskLost { .. }, _) => Phase::Refused,
+        (Reason::FoundingRefused { .. }, _) => Phase::Refused,
         (_, Some(OperationKind::Form)) => Phase::Forming,
         _ if is(ConditionType::Available, ConditionStatus::Unknown) => Phase::Pending,
         _ if is(ConditionType::Available, ConditionStatus::False) && !is_restarting => Phase::Unavailable,

@@ -4,12 +4,18 @@ use jiff::{SignedDuration, Timestamp};
 use kvorum_api::{ConditionReason, KvorumClusterStatus, NextAction, OperationKind};
 
 use crate::advice::Advice;
+use crate::hold::Hold;
 use crate::reason::{Reason, WaitingOn};
 use crate::step::Plan;
 
 const BOOTSTRAP_OVERDUE: SignedDuration = SignedDuration::from_mins(2);
 
-pub(super) fn advice(status: &KvorumClusterStatus, plan: Option<&Plan>, now: Timestamp) -> Option<Advice> {
+pub(super) fn advice(
+    status: &KvorumClusterStatus,
+    plan: Option<&Plan>,
+    hold: Option<&Hold>,
+    now: Timestamp,
+) -> Option<Advice> {
     let confirmation = || Some(reported(NextAction::Confirm, &status.pending_confirmation.as_ref()?.message));
     let condition = || {
         status.conditions.iter().find_map(|found| Some(reported(action_for(found.reason)?, &found.message)))
@@ -23,6 +29,7 @@ pub(super) fn advice(status: &KvorumClusterStatus, plan: Option<&Plan>, now: Tim
     plan.and_then(of_plan)
         .or_else(confirmation)
         .or_else(condition)
+        .or_else(|| Some(hold?.advice.clone()))
         .or_else(|| of_kept_data(status))
         .or_else(|| blocked(NextAction::RestoreInPlace, &[crate::import::point::FIELD]))
         .or_else(|| blocked(NextAction::FixVolumes, &["spec.storage.size"]))

@@ -1,53 +1,16 @@
-//! Reports a protection that the spec omits, or that was turned off in a running cluster.
+//! Reports a protection that was turned off in a running cluster.
 
 use jiff::SignedDuration;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use kvorum_api::{
-    ConditionReason, ConditionStatus, ConditionType, DefaultTls, DisabledProtection, KvorumClusterStatus,
-    Protection,
-};
+use kvorum_api::{DefaultTls, DisabledProtection, KvorumClusterStatus, Protection};
 
 use crate::assess::assess;
-use crate::condition::{Event, Verdict};
+use crate::condition::Event;
 use crate::observed::Observed;
 use crate::protection::sections_to_publish;
-use crate::reason::Reason;
 use crate::reported::EventReason;
-use crate::step::Plan;
 
 const SHOWN_FOR: SignedDuration = SignedDuration::from_hours(7 * 24);
-
-/// Names an omission as the cause of every condition that follows from it, such as members that were not started.
-pub(super) fn adjust(
-    observed: &Observed,
-    plan: Option<&Plan>,
-    kind: ConditionType,
-    verdict: Verdict,
-) -> Verdict {
-    use ConditionType as Type;
-    let Some(reason @ Reason::ProtectionOmitted { .. }) = plan.map(|plan| &plan.reason) else {
-        return verdict;
-    };
-    let omitted = |status| Verdict::new(status, ConditionReason::ProtectionOmitted, reason.to_string());
-    match kind {
-        Type::Degraded => omitted(ConditionStatus::True),
-        Type::Ready | Type::Progressing => omitted(ConditionStatus::False),
-        Type::Available
-        | Type::AuthReady
-        | Type::TLSReady
-        | Type::ConnectionSecretsReady
-        | Type::TenantsReady
-            if !verdict.is_true() =>
-        {
-            omitted(ConditionStatus::False)
-        }
-        // Volumes that were never adopted have lost no quorum. A cluster that has served must still raise the alert.
-        Type::QuorumLost if verdict.is_true() && observed.last_status.cluster_id.is_none() => {
-            omitted(ConditionStatus::Unknown)
-        }
-        _ => verdict,
-    }
-}
 
 /// Returns `status.disabledProtections`.
 pub(super) fn disabled(observed: &Observed) -> Vec<DisabledProtection> {

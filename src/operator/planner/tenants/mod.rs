@@ -47,7 +47,10 @@ pub fn may_exist(observed: &Observed) -> bool {
 
 /// Returns whether the operator may change the tenants now.
 pub fn may_sync(observed: &Observed) -> bool {
-    is_managed(observed) && !assess(observed).is_paused() && !observed.awaits_import()
+    is_managed(observed)
+        && !assess(observed).is_paused()
+        && !crate::auth::is_omitted(observed)
+        && !observed.awaits_import()
 }
 
 /// Returns `None` if the tenants or the roles must be read first.

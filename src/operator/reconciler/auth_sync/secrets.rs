@@ -43,7 +43,8 @@ impl<P: Platform> AuthSync<'_, P> {
             let stored = data.contains_key(HASHES_KEY).then_some(is_stored);
             let mut lines = hashes.split_inclusive('\n');
             let listed = lines.find(|line| line.starts_with(CredentialHashes::DECLARED_USERS));
-            let users = match assess(observed).is_paused() {
+            let keeps_list = assess(observed).is_paused() || (listed.is_some() && auth::is_omitted(observed));
+            let users = match keeps_list {
                 true => listed.map(str::to_owned),
                 false => auth::users_to_admit(observed, listed.is_some(), is_synced)
                     .map(|names| CredentialHashes::declared_users_line(&names)),

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use kvorum_api::{ConditionReason, TlsSpec};
-use kvorum_planner::auth::{certificate_users, user_secret_name};
+use kvorum_planner::auth::{self, certificate_users, user_secret_name};
 use kvorum_planner::connection::{needs_tenant_ca, service_entries, tenant_ca_secret_name};
 use kvorum_planner::observed::Observed;
 use kvorum_planner::tls::{TlsFault, client_secret_name, gateway_secret_name, member_secret_name};
@@ -101,8 +101,13 @@ impl<P: Platform> Context<'_, P> {
             desired.roles.retain(|role, _| *role == Role::Server);
         }
         let can_issue = !matches!(source, Source::Secrets(_));
-        let users: Vec<_> =
-            if can_issue { certificate_users(&self.observed.spec).collect() } else { Vec::new() };
+        let users: Vec<_> = match current {
+            _ if !can_issue => Vec::new(),
+            Some(current) if auth::is_omitted(self.observed) => {
+                current.users.iter().map(String::as_str).collect()
+            }
+            _ => certificate_users(&self.observed.spec).collect(),
+        };
         for user in users {
             let bundle = self.obtain_for_client(source, &Profile::of_user(self.cluster(), user)).await;
             desired.users.insert(user.to_owned(), faults.record(bundle));

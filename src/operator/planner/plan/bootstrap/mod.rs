@@ -15,17 +15,18 @@ use std::time::Duration;
 pub(crate) use attempt::bootstrap_status;
 
 use self::attempt::{Attempt, lost_after_grant};
-use super::action::{act, wait};
+use super::action::{act, ask, wait};
 use super::{adoption, data, drift, health, safety};
 use crate::advice::Advice;
 use crate::assess::assess;
 use crate::effective::EffectiveSpec;
+use crate::hold::{Hold, Scope};
 use crate::import::record;
 use crate::names::MemberName;
 use crate::observed::{BootstrapStage, Observed, PodState, VolumeAnnotations};
-use crate::reason::{Reason, WaitingOn};
+use crate::reason::{Reason, WaitingOn, join_names};
 use crate::step::{Basis, InitialClusterState, Plan, StartOptions, Step};
-use kvorum_api::OperationKind;
+use kvorum_api::{ConditionReason, OperationKind};
 use kvorum_core::recovery::Epoch;
 
 /// The poll interval while running members are about to contact each other or to bootstrap.
@@ -43,7 +44,12 @@ pub(super) fn plan(effective: &EffectiveSpec, observed: &Observed, drifted: &[St
     if let Some((detail, advice)) =
         split.or_else(|| Some((two_clusters(observed)?, Advice::ChooseOldOrRestored)))
     {
-        return Some(wait(Reason::SplitIdentity { detail }, Some(advice.into()), None, None));
+        return Some(ask(Hold {
+            reason: ConditionReason::MembershipDrift,
+            detail,
+            advice,
+            scope: Scope::Volumes,
+        }));
     }
     if let Some(plan) = data::check_volumes(observed) {
         return Some(plan);
@@ -104,8 +110,13 @@ fn grant_if_cleared(observed: &Observed, attempt: &Attempt) -> Option<Plan> {
 fn check_blockers(effective: &EffectiveSpec, observed: &Observed, attempt: &Attempt) -> Option<Plan> {
     let lost = lost_after_grant(observed, &attempt.names);
     if lost.len() >= safety::quorum(attempt.names.len()) {
-        let reason = Reason::FoundingDiskLost { members: lost };
-        return Some(wait(reason, Some(Advice::RecreateCluster.into()), Some(OperationKind::Form), None));
+        let detail = format!(
+            "the volume of {} was lost after its bootstrap grant and may have contained data; refusing to bootstrap an \
+             empty cluster",
+            join_names(&lost)
+        );
+        let reason = ConditionReason::FoundingDiskLost;
+        return Some(ask(Hold { reason, detail, advice: Advice::RecreateCluster, scope: Scope::Bootstrap }));
     }
     refused::plan(effective, observed, attempt)
 }

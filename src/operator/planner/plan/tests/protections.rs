@@ -8,7 +8,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::model::World;
-use crate::reason::Reason;
+use crate::assess::assess;
 use crate::step::Step;
 use crate::tls::TlsMode;
 
@@ -127,8 +127,13 @@ impl Run {
         let before = self.world.status.clone();
         let plan = self.world.reconcile(1.0, true);
         let actions = &self.actions;
-        if !self.declared.is_subset(&self.sections_in_spec()) {
-            assert!(matches!(plan.reason, Reason::ProtectionOmitted { .. }), "{plan:?} after {actions:#?}");
+        let in_spec = self.sections_in_spec();
+        if !self.declared.is_subset(&in_spec) && !plan.is_sync() {
+            assert_eq!(self.world.asked(), Some(NextAction::StateProtection), "{plan:?} after {actions:#?}");
+        }
+        let in_force = assess(&self.world.observe()).protections().in_force;
+        assert!(self.declared.is_subset(&in_force), "{plan:?} after {actions:#?}");
+        if self.declared.contains(&Protection::Tls) && !in_spec.contains(&Protection::Tls) {
             assert!(
                 matches!(plan.step, Step::Nothing | Step::Annotate { .. }),
                 "{plan:?} after {actions:#?}"
@@ -228,9 +233,10 @@ fn an_explicit_section_replaces_the_default_and_restarts_no_member() {
 #[test]
 fn an_omitted_protection_does_not_hide_a_quorum_loss() {
     let mut world = World::new(3);
-    world.spec.network_policy = Some(Default::default());
+    world.feature_level = FeatureLevel(1);
+    world.spec.tls = Some(Default::default());
     world.settle();
-    world.spec.network_policy = None;
+    world.spec.tls = None;
     world.pods.clear();
     let quorum_lost = |world: &mut World| {
         world.settle();
@@ -263,4 +269,67 @@ fn a_request_to_disable_is_finished_after_the_spec_drops_it() {
         );
         assert_eq!(world.status.disabled_protections.len(), 1);
     }
+}
+
+/// Returns a running cluster whose manifest has just dropped `auth` and `networkPolicy`.
+fn with_omissions() -> World {
+    let mut world = World::new(3);
+    world.feature_level = FeatureLevel(1);
+    world.spec.auth = Some(Default::default());
+    world.spec.network_policy = Some(Default::default());
+    world.settle();
+    world.spec.auth = None;
+    world.spec.network_policy = None;
+    world
+}
+
+#[test]
+fn repair_and_recovery_go_on_while_auth_and_the_network_policy_are_omitted() {
+    let mut world = with_omissions();
+    assert!(world.settle().iter().all(|line| line.starts_with("rests")), "the omission restarts no member");
+    world.lose_pod(&world.name(0));
+    world.lose_volume(&world.name(1));
+    world.settle();
+    world.assert_as_specified();
+    world.lose_volume(&world.name(0));
+    world.lose_volume(&world.name(2));
+    world.settle();
+    world.wait(11);
+    world.settle();
+    super::recovery::confirm(&mut world);
+    world.settle();
+    world.assert_as_specified();
+
+    assert_eq!(world.asked(), Some(NextAction::StateProtection));
+    assert_eq!(world.status.protections, ["auth", "networkPolicy"]);
+    assert!(world.pods.values().all(|pod| pod.settings.has_credentials()));
+    let observed = world.observe();
+    assert!(crate::EffectiveSpec::of(&observed).keeps_network_policies && !crate::auth::may_sync(&observed));
+    for stored in [Some(true), None] {
+        assert!(crate::auth::is_required(&observed, stored), "{stored:?}");
+    }
+}
+
+#[test]
+fn a_restore_and_an_empty_start_hold_while_auth_is_omitted() {
+    let mut world = with_omissions();
+    world.spec.recovery.restore = serde_json::from_str(r#"{"schedule": {"name": "nightly"}}"#).unwrap();
+    world.settle();
+    let offered = world.status.in_place_restore.as_ref().unwrap().confirmation.clone();
+    world.spec.recovery.restore.as_mut().unwrap().confirm = offered;
+    world.settle();
+    let refusal = world.status.in_place_restore.clone().unwrap().last.unwrap().message;
+    assert!(refusal.starts_with("the spec omits"), "{refusal}");
+    world.spec.recovery.restore = None;
+
+    (0..3).for_each(|ordinal| world.wipe(&world.name(ordinal)));
+    world.settle();
+    world.confirmed.empty = world.status.cluster_id.clone();
+    world.settle();
+    assert_eq!(world.asked(), Some(NextAction::StateProtection));
+    assert!(world.volumes.values().all(|volume| !volume.annotations.retired));
+    world.spec.auth = Some(Default::default());
+    world.spec.network_policy = Some(Default::default());
+    world.settle();
+    world.assert_as_specified();
 }

@@ -69,6 +69,9 @@ pub(super) fn describe(name: &str) -> String {
 
 /// Returns the policies to apply or delete. Ingress rules must match exactly, because an extra one admits traffic.
 pub(super) fn drifted(policies: &Policies, effective: &EffectiveSpec) -> Vec<Drift> {
+    if effective.keeps_network_policies {
+        return Vec::new();
+    }
     let is_owned =
         |policy: &&NetworkPolicy| policy.owner_references().iter().any(|owner| owner.uid == effective.uid);
     let desired = network_policies(effective, &policies.operator_namespace);
