@@ -342,8 +342,9 @@ mod tests {
         let admin = json!({"name": "admin", "user": "root"});
         let foreign = json!({"name": "foreign", "user": "app", "namespace": "other"});
         for (spec, expected) in [
-            (json!({}), None),
-            (json!({"connectionSecrets": [{"name": "open"}]}), Some("open")),
+            (json!({}), Some("db-client-tls")),
+            (json!({"disable": ["tls"]}), None),
+            (json!({"disable": ["tls"], "connectionSecrets": [{"name": "open"}]}), Some("open")),
             (json!({"tls": {}, "connectionSecrets": [{"name": "other"}]}), Some("db-client-tls")),
             (json!({"tls": {}, "auth": {}}), None),
             (json!({"tls": {}, "auth": {}, "connectionSecrets": [admin]}), None),

@@ -301,6 +301,9 @@ fn members_keep_the_credential_until_auth_is_disabled() {
     assert_eq!(status(&observed), Some(managed()));
 
     (observed.spec.auth, observed.auth.store) = (None, Some(synced()));
+    assert_eq!(ready_reason(&mut observed), kvorum_api::ConditionReason::ProtectionOmitted);
+    assert!(!may_sync(&observed));
+    observed.spec.disable = vec![Protection::Auth];
     assert_eq!(ready_reason(&mut observed), AuthPending);
     assert!(members_need_credentials(&observed) && obsolete_secrets(&observed).is_empty());
     (observed.auth.enabled, observed.auth.store) = (Some(false), Some(Store::default()));

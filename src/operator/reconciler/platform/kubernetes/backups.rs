@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt;
-use kube::api::ListParams;
+use kube::api::{Api, ApiResource, DynamicObject, ListParams};
 use kvorum_api::{BackupPhase, ImportPhase, KvorumBackup, KvorumBackupSchedule, KvorumCluster};
 use kvorum_planner::observed::{BackupSource, Backups, Observed, RestorePoint, Schedule};
 use parking_lot::Mutex;
@@ -58,26 +58,46 @@ impl Kubernetes {
 
     async fn list_backups(&self) -> Result<(Vec<KvorumBackup>, Vec<KvorumBackupSchedule>), PlatformError> {
         let api = self.server.api::<Guarded<KvorumBackup>>(Some(&self.namespace));
-        let backups = readable("list KvorumBackups", api.list(&ListParams::default()).await)?;
-        Ok((backups, self.list_schedules().await?))
+        let backups = items("list KvorumBackups", api.list(&ListParams::default()).await)?;
+        Ok((backups.into_iter().filter_map(|backup| backup.0.ok()).collect(), self.list_schedules().await?))
     }
 
+    /// Returns this cluster's schedules.
     async fn list_schedules(&self) -> Result<Vec<KvorumBackupSchedule>, PlatformError> {
-        let api = self.server.api::<Guarded<KvorumBackupSchedule>>(Some(&self.namespace));
-        readable("list KvorumBackupSchedules", api.list(&ListParams::default()).await)
+        let kind = ApiResource::erase::<KvorumBackupSchedule>(&());
+        let api = Api::<DynamicObject>::namespaced_with(self.server.client(), &self.namespace, &kind);
+        parse_schedules(
+            &self.name,
+            items("list KvorumBackupSchedules", api.list(&ListParams::default()).await)?,
+        )
     }
 }
 
 /// Without the CRD, there are no such resources.
-fn readable<K: Clone>(
+fn items<K: Clone>(
     doing: &str,
-    list: kube::Result<kube::core::ObjectList<Guarded<K>>>,
+    list: kube::Result<kube::core::ObjectList<K>>,
 ) -> Result<Vec<K>, PlatformError> {
     match list {
-        Ok(list) => Ok(list.items.into_iter().filter_map(|item| item.0.ok()).collect()),
+        Ok(list) => Ok(list.items),
         Err(kube::Error::Api(status)) if status.is_not_found() => Ok(Vec::new()),
         Err(error) => Err(failed(doing, error)),
     }
+}
+
+/// Fails if one of the cluster's schedules does not parse, for example under a newer CRD. Its store may have backups.
+fn parse_schedules(
+    cluster: &str,
+    listed: Vec<DynamicObject>,
+) -> Result<Vec<KvorumBackupSchedule>, PlatformError> {
+    let own = listed
+        .into_iter()
+        .filter(|object| object.data["spec"]["clusterName"].as_str().is_none_or(|name| name == cluster));
+    own.map(|object| {
+        let doing = format!("read KvorumBackupSchedule {}", object.name_any());
+        object.try_parse().map_err(|error| PlatformError::new(doing, error))
+    })
+    .collect()
 }
 
 fn own_schedules(
@@ -191,5 +211,15 @@ mod tests {
             |schedules: &[KvorumBackupSchedule]| newest(&cluster, &backups, schedules).unwrap().revision;
         assert_eq!(revision(std::slice::from_ref(&earlier)), 10);
         assert_eq!(revision(&[earlier, current]), 20);
+    }
+
+    #[test]
+    fn a_schedule_that_does_not_parse_is_unreadable_only_for_its_cluster() {
+        let spec = serde_json::json!({ "clusterName": "db", "schedule": "@daily", "store": "a later form" });
+        let object = serde_json::json!({ "metadata": { "name": "nightly" }, "spec": spec });
+        let listed = || vec![serde_json::from_value(object.clone()).unwrap()];
+        let error = chain(&parse_schedules("db", listed()).unwrap_err());
+        assert!(error.starts_with("read KvorumBackupSchedule nightly"), "{error}");
+        assert!(parse_schedules("other", listed()).unwrap().is_empty());
     }
 }
