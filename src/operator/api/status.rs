@@ -200,6 +200,11 @@ pub struct KvorumClusterStatus {
     #[serde(default, deserialize_with = "none_if_unknown", skip_serializing_if = "Option::is_none")]
     pub pending_confirmation: Option<PendingConfirmation>,
 
+    /// The annotation `kvorum.dev/confirm-empty-cluster`, if the cluster has had a quorum since it was set. It counts
+    /// again once you have removed it and set it anew.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub spent_confirmation: Option<SpentConfirmation>,
+
     /// Those of `auth`, `tls` and `networkPolicy` that the spec has, or had and that are not turned off yet.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 8), inner(length(max = 63)))]
@@ -260,6 +265,18 @@ pub struct PendingConfirmation {
     /// What you would confirm, and the alternatives.
     #[schemars(length(max = 1024))]
     pub message: String,
+}
+
+/// A confirmation that no longer counts.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+pub struct SpentConfirmation {
+    /// The value of the annotation.
+    #[schemars(length(max = 1024))]
+    pub value: String,
+
+    /// Whether the annotation has been removed or changed since.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub removed: bool,
 }
 
 /// A protection that was turned off.

@@ -6,10 +6,9 @@
 use std::fmt;
 
 use kvorum_api::{NextAction, NextStep};
-use kvorum_core::types::ClusterId;
 
 use crate::condition::bounded;
-use crate::names::{CONFIRM_EMPTY, CONFIRM_RECOVERY, MemberName, REPLACE};
+use crate::names::{CONFIRM_RECOVERY, MemberName, REPLACE};
 use crate::refusal::Refusal;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,10 +67,10 @@ pub enum Advice {
     RemovePlan {
         token: String,
     },
-    /// `restore` is the way to the backup that loses least.
+    /// `restore` is the way to the backup that loses least, and `discard` the way to confirm an empty cluster.
     RestoreOrDiscard {
-        cluster: ClusterId,
         restore: String,
+        discard: String,
     },
     /// A problem whose own message names the fix, such as an invalid spec.
     Reported {
@@ -156,9 +155,8 @@ impl fmt::Display for Advice {
             Self::ReturnSource { member, node } => write!(f, "bring node {node} back, or delete the volume of {member} if the node is permanently lost"),
             Self::ReachSource { member } => write!(f, "check the logs, the node and the network of {member}; the recovery continues when it responds"),
             Self::RemovePlan { token } => write!(f, "remove status.recovery.plan, because its token {token} is invalid"),
-            Self::RestoreOrDiscard { cluster, restore } => write!(f,
-                "restore a volume, {restore}, or discard all data and start an empty cluster by annotating the \
-                 resource with {CONFIRM_EMPTY}={cluster}"),
+            Self::RestoreOrDiscard { restore, discard } => write!(f,
+                "restore a volume, or {restore}; to discard all data and start an empty cluster, {discard}"),
             Self::Reported { message, .. } => f.write_str(message),
         }
     }

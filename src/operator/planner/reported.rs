@@ -94,6 +94,9 @@ reasons! {
         /// A restore brought back authentication that you had turned off.
         /// Action: Set `spec.auth` to delete the removed users. Then disable it again to turn authentication off.
         AuthRestored,
+        /// The cluster has had a quorum since you set `kvorum.dev/confirm-empty-cluster`, so that no longer counts.
+        /// Action: Remove the annotation.
+        ConfirmationSpent,
         /// A member has repaired damaged files.
         /// Action: If repairs recur, [check the node's disk and replace the
         /// member](docs/fix/damaged-data.md#damaged-files).

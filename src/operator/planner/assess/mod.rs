@@ -14,6 +14,7 @@
 //! The roles are relative to one cluster ID and epoch, which `identity` chooses. Two further questions concern all volumes
 //! together: `previous` decides whether those of an earlier resource are adopted, and `copy` whether they are copies.
 
+mod confirmation;
 mod copy;
 mod identity;
 mod origin;

@@ -186,10 +186,4 @@ impl Observed {
         let discarded = self.store_check().and_then(|check| check.discarded_cluster_id.as_ref());
         discarded.is_some_and(|id| self.cluster_id().is_some_and(|current| current.to_string() == *id))
     }
-
-    /// Returns whether the user has confirmed that an empty cluster may replace this one.
-    pub(crate) fn is_data_loss_confirmed(&self) -> bool {
-        let confirmed = self.confirmed.empty.as_deref();
-        confirmed.is_some() && confirmed == self.cluster_id().map(|cluster| cluster.to_string()).as_deref()
-    }
 }

@@ -191,3 +191,20 @@ fn invalid_specs_name_the_fix() {
     assert!(errors(with_status(user(), "{defaultTls: Mutual}")).contains("use another name"));
     assert_eq!(errors(user()), "");
 }
+
+#[test]
+fn a_confirmation_that_an_export_brings_back_is_spent() {
+    let mut observed = with_volume(resource("{}"), TlsMode::Off, "{}");
+    observed.confirmed.empty = Some("1".to_owned());
+    assert!(observed.is_data_loss_confirmed());
+    observed.is_from_export = true;
+    let mut reconcile = |annotation: Option<&str>| {
+        observed.confirmed.empty = annotation.map(str::to_owned);
+        let is_confirmed = observed.is_data_loss_confirmed();
+        observed.last_status.spent_confirmation = observed.spent_confirmation();
+        observed.last_status.observed_generation = 1;
+        is_confirmed
+    };
+    let annotations = [Some("1"), Some("1"), None, Some("1"), Some("1")];
+    assert_eq!(annotations.map(&mut reconcile), [false, false, false, true, true]);
+}

@@ -14,7 +14,7 @@ mod check;
 mod command;
 mod decision;
 mod forward;
-mod kubectl;
+pub(crate) mod kubectl;
 pub(crate) mod point;
 mod promotion;
 pub(crate) mod record;

@@ -12,10 +12,9 @@ use jiff::Timestamp;
 use kvorum_api::{ImportPhase, KvorumClusterSpec, KvorumClusterStatus, RestoreBootstrap};
 use serde_json::json;
 
-use super::kubectl::{annotate, or_patch, or_run};
+use super::kubectl::{confirm_empty, or_patch, or_run};
 use crate::assess::{Origin, assess};
 use crate::condition::bounded;
-use crate::names::CONFIRM_EMPTY;
 use crate::observed::Observed;
 
 pub(crate) const FIELD: &str = "spec.bootstrap.restore";
@@ -80,11 +79,10 @@ pub(crate) fn describe_conflict(observed: &Observed) -> Option<String> {
 
 /// Returns the two ways to end a conflict.
 pub(crate) fn advise_on_conflict(observed: &Observed) -> String {
-    let cluster_id = observed.cluster_id().map(|id| id.to_string()).unwrap_or_default();
     format!(
         "to keep the data on the volumes, {}; to quarantine the volumes and restore the new point, {}",
         keep_data(observed),
-        annotate(observed, CONFIRM_EMPTY, &cluster_id)
+        confirm_empty(observed)
     )
 }
 

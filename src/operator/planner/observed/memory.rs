@@ -11,7 +11,7 @@ use kvorum_api::{
     AuthStatus, AutoGrowStatus, Condition, ConditionReason, ConditionStatus, ConditionType, DefaultTls,
     DisabledProtection, Founding, ImportStatus, InPlaceRestoreStatus, KvorumClusterStatus, LeaderMove,
     MemberRole, MemberStatus, MemoryStatus, MigrationStatus, Operation, OperationKind, PendingChange,
-    PendingConfirmation, Phase, RecoveryStatus, Replaced, StorageStatus, TimingStatus,
+    PendingConfirmation, Phase, RecoveryStatus, Replaced, SpentConfirmation, StorageStatus, TimingStatus,
 };
 
 use super::Observed;
@@ -50,6 +50,9 @@ pub struct Memory<'a> {
     pub conditions: RememberedConditions<'a>,
     pub pending_changes: &'a [PendingChange],
     pub pending_confirmation: Option<&'a PendingConfirmation>,
+    pub spent_confirmation: Option<&'a SpentConfirmation>,
+    /// Whether this resource has published a status.
+    pub is_published: bool,
 
     // The last known values of settings and measurements, for when no member responds.
     pub feature_level: Option<i32>,
@@ -92,6 +95,8 @@ impl<'a> Memory<'a> {
             conditions: RememberedConditions(&status.conditions),
             pending_changes: &status.pending_changes,
             pending_confirmation: status.pending_confirmation.as_ref(),
+            spent_confirmation: status.spent_confirmation.as_ref(),
+            is_published: status.observed_generation > 0,
             feature_level: status.feature_level,
             timing: status.timing.as_ref(),
             storage: status.storage,

@@ -56,7 +56,7 @@ use self::tls::TlsView;
 pub use self::topology::{Avoid, Nodes, Topology};
 pub use self::volume::DeclaredStorage;
 pub use self::volume::{Claim, Growth, Node, ProtectionRecord, Volume, VolumeAnnotations, VolumeState};
-use crate::names::{Addressing, MemberName, with_scheme};
+use crate::names::{Addressing, CONFIRM, CONFIRM_EMPTY, CONFIRM_RECOVERY, MemberName, with_scheme};
 
 /// A member's first measurements are too slow, because it has just started.
 const MEASUREMENT_MIN: Duration = Duration::from_secs(60);
@@ -146,6 +146,13 @@ pub struct Confirmed {
     pub empty: Option<String>,
     /// The token of `status.pendingConfirmation`.
     pub token: Option<String>,
+}
+
+impl Confirmed {
+    pub fn read(annotations: &BTreeMap<String, String>) -> Self {
+        let read = |key: &str| annotations.get(key).map(|value| value.trim().to_owned());
+        Self { plan: read(CONFIRM_RECOVERY), empty: read(CONFIRM_EMPTY), token: read(CONFIRM) }
+    }
 }
 
 /// Identifies a resource.

@@ -113,6 +113,7 @@ impl Report {
         warnings.extend(in_place::result_event(previous, &self.status));
         warnings.extend(volume_health::events(previous, &self.status));
         warnings.extend(protections::events(previous, &self.status));
+        warnings.extend(recovery::spent_event(previous, &self.status));
         warnings.extend(storage::events(previous, &self.status));
         let changes =
             self.status.pending_changes.iter().filter(|change| !previous.pending_changes.contains(change));
@@ -241,6 +242,7 @@ pub fn report_with_transfers(observed: &Observed, outcome: Outcome<'_>, transfer
             .map(bounded))
         .or_else(|| Some(pending_confirmation.as_ref()?.message.clone())),
         pending_confirmation,
+        spent_confirmation: observed.spent_confirmation(),
         operation,
         history: history::history(observed, outcome.plan()),
         timing: timing::decided(observed, is_ready),

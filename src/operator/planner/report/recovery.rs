@@ -5,18 +5,20 @@ use std::collections::BTreeSet;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kvorum_api::{
-    LogPosition, NewerSource, OperationKind, Recovered, RecoveryPlan, RecoveryStatus, RecoverySurvivor,
-    RecoveryVerdict,
+    KvorumClusterStatus, LogPosition, NewerSource, OperationKind, Recovered, RecoveryPlan, RecoveryStatus,
+    RecoverySurvivor, RecoveryVerdict,
 };
 use kvorum_core::recovery::{self, LogId, Verdict};
 
 use super::outcome::Outcome;
 use crate::auth::is_locked_out;
-use crate::condition::bounded;
+use crate::condition::{Event, bounded};
+use crate::names::CONFIRM_EMPTY;
 use crate::observed::Observed;
 use crate::observed::membership::Membership;
 use crate::plan::{compare_with_backups, record, record_change, withdraw_proof};
 use crate::reason::{Reason, RecoveryStage};
+use crate::reported::EventReason;
 
 /// The schema's limit for `status.recovery.history`.
 const HISTORY_MAX: usize = 16;
@@ -61,6 +63,21 @@ pub(super) fn recovery(
         }
     }
     (status != RecoveryStatus::default()).then_some(status)
+}
+
+/// Returns an event if the cluster that the user has given up has a quorum after all.
+pub(super) fn spent_event(previous: &KvorumClusterStatus, status: &KvorumClusterStatus) -> Option<Event> {
+    let spent = status.spent_confirmation.as_ref().filter(|spent| !spent.removed)?;
+    let is_new = previous.spent_confirmation.as_ref() != Some(spent)
+        && status.cluster_id.as_ref() == Some(&spent.value);
+    is_new.then(|| Event {
+        warning: true,
+        reason: EventReason::ConfirmationSpent.into(),
+        note: format!(
+            "cluster {} keeps its data, and {CONFIRM_EMPTY} no longer counts; remove that annotation",
+            spent.value
+        ),
+    })
 }
 
 fn record_progress(observed: &Observed, reason: &Reason, status: &mut RecoveryStatus) {

@@ -44,6 +44,7 @@ use super::action::wait;
 use super::{discard, restart};
 use crate::advice::Advice;
 use crate::effective::EffectiveSpec;
+use crate::import::kubectl::confirm_empty;
 use crate::observed::Observed;
 use crate::reason::{Reason, RecoveryStage, WaitingOn};
 use crate::step::{Plan, Step};
@@ -118,10 +119,13 @@ fn discard_if_confirmed(observed: &Observed, members: &Members<'_>) -> Plan {
         return plan;
     }
     let reason = Reason::DataLost { members: members.lost(), voters: members.voters().count() };
-    let Some(cluster) = observed.cluster_id() else {
+    if observed.cluster_id().is_none() {
         return wait(reason, Some(WaitingOn::Responses), None, None);
+    }
+    let advice = Advice::RestoreOrDiscard {
+        restore: backups::restore_advice(observed),
+        discard: confirm_empty(observed),
     };
-    let advice = Advice::RestoreOrDiscard { cluster, restore: backups::restore_advice(observed) };
     wait(reason, Some(advice.into()), Some(OperationKind::Recover), None)
 }
 

@@ -431,6 +431,14 @@ fn decisions_about_data() {
             world.confirmed.empty = world.status.cluster_id.clone()
         })
         .check("discard-lost", "An empty cluster replaces a lost one only after a confirmation");
+    running(1)
+        .when("The user confirms an empty cluster just after the member has returned.", |world| {
+            world.confirmed.empty = world.status.cluster_id.clone();
+        })
+        .when("The volume is wiped.", |world| world.wipe(&member(0)))
+        .when("The user removes the annotation.", |world| world.confirmed.empty = None)
+        .when("The user sets it again.", |world| world.confirmed.empty = world.status.cluster_id.clone())
+        .check("confirmation-spent", "A confirmation does not answer a later loss");
     Transcript::new(restored(3, 7))
         .when("The user recreates the resource with another restore point.", |namespace| {
             namespace.recreate(at_revision(8));

@@ -5,8 +5,7 @@ use k8s_openapi::api::core::v1::{ContainerStateTerminated, ContainerStatus, Pers
 use kube::ResourceExt;
 use kube::core::ObjectMeta;
 use kvorum_planner::names::{
-    CLIENT_PORT, CONFIRM, CONFIRM_EMPTY, CONFIRM_RECOVERY, CUT_OVER, DISCOVERY_PORT, MemberName, REPLACE,
-    RESTART, discovery_name,
+    CLIENT_PORT, CUT_OVER, DISCOVERY_PORT, MemberName, REPLACE, RESTART, discovery_name,
 };
 use kvorum_planner::observed::{
     Claim, Confirmed, Growth, Identity, Member, MemberPod, Observed, PodState, Registry, Service, Volume,
@@ -56,11 +55,7 @@ pub(super) fn observed(found: &Found) -> Result<Observed, PlatformError> {
         is_cut_over: cluster.annotations().get(CUT_OVER).is_some_and(|value| value == "true"),
         is_from_export: cluster.labels().contains_key("velero.io/restore-name"),
         registry: registry(found),
-        confirmed: Confirmed {
-            plan: cluster.annotations().get(CONFIRM_RECOVERY).map(|plan| plan.trim().to_owned()),
-            empty: cluster.annotations().get(CONFIRM_EMPTY).map(|cluster| cluster.trim().to_owned()),
-            token: cluster.annotations().get(CONFIRM).map(|token| token.trim().to_owned()),
-        },
+        confirmed: Confirmed::read(cluster.annotations()),
         cluster: identity,
         ..Observed::empty()
     })

@@ -30,9 +30,7 @@ use kvorum_api::{ImportFailure, KvorumClusterStatus, RetentionPolicy};
 use kvorum_planner::arguments::{Place, arguments, environment};
 use kvorum_planner::effective::EffectiveSpec;
 use kvorum_planner::import::{JobKind, JobRequest, Jobs};
-use kvorum_planner::names::{
-    Addressing, CONFIRM_EMPTY, CONFIRM_RECOVERY, MemberName, REPLACE, RESTART, discovery_name,
-};
+use kvorum_planner::names::{Addressing, MemberName, REPLACE, RESTART, discovery_name};
 use kvorum_planner::observed::{Confirmed, Identity, Member, Observed, Registry, VolumeAnnotations};
 use kvorum_planner::step::{OwnedResources, StartOptions, Step};
 use parking_lot::Mutex;
@@ -208,7 +206,6 @@ impl Platform for Local {
             .filter_map(|(name, volume)| Some((name.clone(), volume.annotations.clone()?)))
             .collect();
         let name = cluster.name;
-        let annotation = |key: &str| cluster.asks.get(key).cloned();
         let mut spec = cluster.spec;
         let status = self.status.lock().clone();
         // A directory has no size that could stand in for a lost status.
@@ -221,14 +218,10 @@ impl Platform for Local {
             now: Timestamp::now(),
             addressing: self.addressing(),
             members: Member::join(processes, volumes),
-            replace_annotation: annotation(REPLACE),
+            replace_annotation: cluster.asks.get(REPLACE).cloned(),
             restart: self.restart_value(),
             registry: self.registry(),
-            confirmed: Confirmed {
-                plan: annotation(CONFIRM_RECOVERY),
-                empty: annotation(CONFIRM_EMPTY),
-                token: None,
-            },
+            confirmed: Confirmed::read(&cluster.asks),
             ..Observed::empty()
         };
         Ok((observed, volume_annotations))

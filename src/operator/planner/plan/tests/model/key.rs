@@ -288,6 +288,7 @@ impl World {
             operation,
             open_operation,
             has_history,
+            spent_confirmation,
             // `next_ordinal` and `put_recovery` compare this with the other ordinals.
             next_ordinal: _,
             // The models in `stores` and `job::tests` have their own keys for these.
@@ -297,6 +298,7 @@ impl World {
             migration: _,
             revision_floor: _,
             // These are not in the key. An exploration whose safety checks depend on one of them must add it.
+            is_published: _,
             phase: _,
             leader: _,
             conditions: _,
@@ -314,6 +316,9 @@ impl World {
             auth: _,
             declared_tenants: _,
         } = self.memory();
+        key.put(
+            spent_confirmation.is_some_and(|spent| !spent.removed && spent.value == self.cluster.to_string()),
+        );
         // `put_recovery` adds a restart with new timing. Other operations are not in the key.
         let counts = |kind| matches!(kind, OperationKind::Form | OperationKind::Replace);
         let kind = operation.map(|operation| operation.kind).filter(|kind| counts(*kind));

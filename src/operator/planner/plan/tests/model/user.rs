@@ -47,6 +47,9 @@ impl World {
         let plan = self.status.recovery.as_ref().and_then(|recovery| recovery.plan.clone());
         let named = self.named_in_advice();
         match step.action {
+            NextAction::RestoreOrDiscard if step.message.contains("remove the spent annotation") => {
+                self.confirmed.empty = None
+            }
             NextAction::RestoreOrDiscard => self.confirmed.empty = self.status.cluster_id.clone(),
             NextAction::ConfirmRecovery => self.confirmed.plan = plan.map(|plan| plan.id),
             NextAction::ReturnMembers => {
