@@ -53,9 +53,9 @@ auditLog: false
 autoCompaction:
   # Periodic or Revision
   mode: Periodic
-  # "0" keeps all history
+  # "0" keeps all history that fits
   retention: "0"
-  # If set, history is compacted early, down to this, before it fills the quota, the disk or the memory.
+  # History is compacted early, down to this, before it fills the quota, the disk or the memory. "" means 5m, and "0" never.
   minRetention: ""
 
 # For example: {preferredZones: [eu-west-1a]}
@@ -83,7 +83,7 @@ storage:
     onDelete: Retain
     onScaleIn: Retain
 
-# Also set rebalance: true to move a member if the loss of one node or zone would cost the quorum.
+# A member moves if the loss of one node or zone would cost the quorum, unless you also set rebalance: false.
 replacement:
   enabled: true
   unhealthyAfterSeconds: 300

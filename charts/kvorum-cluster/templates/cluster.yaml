@@ -41,8 +41,8 @@ spec:
   autoCompaction:
     mode: {{ .Values.autoCompaction.mode }}
     retention: {{ .Values.autoCompaction.retention | toJson | trimAll "\"" | quote }}
-    {{- with .Values.autoCompaction.minRetention }}
-    minRetention: {{ toJson . | trimAll "\"" | quote }}
+    {{- with .Values.autoCompaction.minRetention | toJson | trimAll "\"" | replace "null" "" }}
+    minRetention: {{ quote . }}
     {{- end }}
   corruptionCheck:
     {{- toYaml .Values.corruptionCheck | nindent 4 }}

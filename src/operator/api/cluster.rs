@@ -164,9 +164,8 @@ pub struct KvorumClusterSpec {
     pub bootstrap: Bootstrap,
 
     /// TLS for peers and clients. `tls: {}` uses mutual TLS with certificates from the operator's own CAs. A new
-    /// cluster gets that by default, or only between its members if it has `auth` (see `status.defaultTls`). To turn
-    /// it off, remove it and list it in `disable`. Turning it on or off triggers a rolling update, in which each
-    /// member restarts twice.
+    /// cluster gets that by default (see `status.defaultTls`). To turn it off, remove it and list it in `disable`.
+    /// Turning it on or off triggers a rolling update, in which each member restarts twice.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<crate::TlsSpec>,
 
@@ -278,15 +277,15 @@ pub struct AutoCompaction {
     pub mode: AutoCompactionMode,
 
     /// History to retain. For `Periodic`, a duration such as `30m`, `8h` or `7d`, or a number of hours. For
-    /// `Revision`, a number of revisions. Defaults to `0`, which disables compaction. Changing it triggers a
-    /// rolling update.
+    /// `Revision`, a number of revisions. Defaults to `0`, which keeps all history until `minRetention` applies.
+    /// Changing it triggers a rolling update.
     #[serde(default = "default_retention", deserialize_with = "crate::compaction::read")]
     #[schemars(length(min = 1, max = 32), regex(pattern = RETENTION_PATTERN))]
     pub retention: String,
 
-    /// If set, members compact early when history fills 75% of the quota, the disk or the memory, and keep at least
-    /// this much. It has the format of `retention`, and must not exceed it. Disabled by default.
-    /// Changing it triggers a rolling update.
+    /// Members compact early when history fills 75% of the quota, the disk or the memory, and keep at least this
+    /// much. It has the format of `retention`, and must not exceed it. `0` disables early compaction. If unset,
+    /// members of Kvorum 0.8 keep five minutes, in both modes. Changing it triggers a rolling update.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 32), regex(pattern = RETENTION_PATTERN))]
     #[serde(deserialize_with = "crate::compaction::read_optional")]
@@ -435,10 +434,11 @@ pub struct Replacement {
     pub on_drain: OnDrain,
 
     /// Whether to move a member if the loss of one node or zone would cost the quorum, and a suitable node is
-    /// free (see the `PlacementSafe` condition). The new member joins before the old one is removed. Defaults to
-    /// false. Changing it does not restart Pods.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub rebalance: bool,
+    /// free (see the `PlacementSafe` condition). The new member joins before the old one is removed. If unset, it
+    /// is on once all members run Kvorum 0.8, unless `enabled` is false or `pod.topologySpreadConstraints` is set.
+    /// Changing it does not restart Pods.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rebalance: Option<bool>,
 }
 
 /// What to do when a member's node is drained.
@@ -643,7 +643,7 @@ impl Default for Replacement {
             unhealthy_after_seconds: default_unhealthy_after_seconds(),
             max_per_hour: default_max_per_hour(),
             on_drain: OnDrain::default(),
-            rebalance: false,
+            rebalance: None,
         }
     }
 }

@@ -109,6 +109,8 @@ pub fn environment(spec: &KvorumClusterSpec) -> Vec<EnvVar> {
             "kvorum-auto-compaction-min-retention",
             spec.auto_compaction.min_retention.as_deref().map(GoDuration::days_to_hours),
         ),
+        // This is no `Settings` field, so it restarts no Pod.
+        ("kvorum-default-compaction-min-retention", has_default_min_retention(spec).then(|| "5m".to_owned())),
         ("kvorum-audit-log", spec.audit_log.then(|| "stdout".to_owned())),
         ("kvorum-strict-peer-urls", has_own_urls.then(|| "true".to_owned())),
         ("kvorum-wait-until-added", Some("true".to_owned())),
@@ -120,6 +122,10 @@ pub fn environment(spec: &KvorumClusterSpec) -> Vec<EnvVar> {
         value_from: None,
     });
     variables.chain(spec.pod.env.iter().cloned()).collect()
+}
+
+pub(crate) fn has_default_min_retention(spec: &KvorumClusterSpec) -> bool {
+    spec.auto_compaction.min_retention.is_none() && !names(spec, &["kvorum-auto-compaction-min-retention"])
 }
 
 /// Returns whether `spec.pod.extraArgs` or `spec.pod.env` sets one of these flags, to any value.

@@ -15,7 +15,20 @@ pub(crate) const TLS_LEVEL: FeatureLevel = FeatureLevel(1);
 
 pub(crate) const AUTH_LEVEL: FeatureLevel = FeatureLevel(1);
 
+pub(crate) const EARLY_COMPACTION_LEVEL: FeatureLevel = FeatureLevel(4);
+
 const AUDIT_LOG_LEVEL: FeatureLevel = FeatureLevel(2);
+
+/// The release whose members get early compaction and rebalancing by default.
+const DEFAULTS_RELEASE: Release = Release { major: 0, minor: 8 };
+
+/// Returns whether every member runs a release that gets those defaults. A member that does not respond counts with the
+/// release in the last status, which is the oldest that any member has reported.
+pub(crate) fn has_default_release(observed: &Observed) -> bool {
+    let last = observed.memory().release.and_then(|release| release.parse().ok());
+    let releases = observed.member_pods().map(|(name, _)| observed.member(name).release().or(last));
+    releases.min().flatten().is_some_and(|oldest| oldest >= DEFAULTS_RELEASE)
+}
 
 /// A spec field that takes effect only at a certain feature level.
 struct GatedField {

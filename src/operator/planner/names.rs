@@ -93,6 +93,9 @@ pub const RELEASE_LABEL: &str = "charts.kvorum.dev/release";
 /// The annotation with which a chart says that it has pointed the clients of a migration at the cluster.
 pub const CUT_OVER: &str = "kvorum.dev/cut-over";
 
+/// The chart `kvorum-etcd` sets this annotation. Its clients expect `http` with a password, as from the chart that it replaces.
+pub const CHART: &str = "kvorum.dev/chart";
+
 /// The annotation of the resource that confirms a recovery. Its value is the plan's ID.
 pub const CONFIRM_RECOVERY: &str = "kvorum.dev/confirm-recovery";
 

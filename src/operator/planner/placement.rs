@@ -19,6 +19,17 @@ pub(crate) enum Level {
     Zone,
 }
 
+/// Returns whether `spec.replacement.rebalance` is on. Its default waits for the members, so that an upgrade of the
+/// operator alone moves none.
+pub(crate) fn rebalances(observed: &Observed) -> bool {
+    let spec = &observed.spec;
+    spec.replacement.rebalance.unwrap_or_else(|| {
+        spec.replacement.enabled
+            && spec.pod.topology_spread_constraints.is_empty()
+            && crate::feature::has_default_release(observed)
+    })
+}
+
 /// An overloaded domain.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Risk {

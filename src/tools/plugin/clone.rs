@@ -20,13 +20,13 @@ macro_rules! copy {
     };
 }
 
-/// Returns a spec from which a new cluster gets at least the TLS of `cluster`. A cluster that got `auth` after its
-/// creation still requires client certificates, but a new one with the same spec would not.
+/// Returns a spec from which a new cluster serves the clients of `cluster`. One with `defaultTls: Peers` serves `http`,
+/// but a new one with the same spec would not.
 pub(crate) fn stated_spec(cluster: KvorumCluster) -> KvorumClusterSpec {
     let mut spec = cluster.spec;
-    let is_mutual = cluster.status.is_some_and(|status| status.default_tls == Some(DefaultTls::Mutual));
-    if is_mutual && spec.auth.is_some() && !spec.disable.contains(&Protection::Tls) {
-        spec.tls.get_or_insert_default();
+    let serves_http = cluster.status.is_some_and(|status| status.default_tls == Some(DefaultTls::Peers));
+    if serves_http && spec.tls.is_none() && !spec.disable.contains(&Protection::Tls) {
+        spec.tls = kvorum_planner::assess::default_section(DefaultTls::Peers);
     }
     spec
 }
@@ -206,11 +206,11 @@ mod tests {
     }
 
     #[test]
-    fn a_clone_requires_the_client_certificates_that_its_original_requires_by_default() {
-        for (default_tls, has_section) in [(DefaultTls::Mutual, true), (DefaultTls::Peers, false)] {
+    fn a_clone_serves_http_if_its_original_does_by_default() {
+        for (default_tls, allows_http) in [(DefaultTls::Mutual, None), (DefaultTls::Peers, Some(true))] {
             let mut original = KvorumCluster::new("db", serde_yaml::from_str("{auth: {}}").unwrap());
             original.status.get_or_insert_default().default_tls = Some(default_tls);
-            assert_eq!(stated_spec(original).tls.is_some(), has_section);
+            assert_eq!(stated_spec(original).tls.map(|tls| tls.allow_plaintext_clients), allows_http);
         }
     }
 }

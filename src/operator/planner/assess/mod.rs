@@ -32,8 +32,8 @@ use kvorum_core::recovery::Epoch;
 use kvorum_core::types::ClusterId;
 
 pub use self::origin::Origin;
-pub use self::protections::Protections;
-pub(crate) use self::protections::{default_section, is_set};
+pub(crate) use self::protections::is_set;
+pub use self::protections::{Protections, default_section};
 pub use self::volumes::{AssessedVolume, VolumeRole};
 use crate::observed::Observed;
 

@@ -10,7 +10,7 @@
 //! | omitted | yes | It stays as it is until the spec sets or disables it. See [`Assessment::is_held_by_omission`] |
 //! | omitted | no | The cluster does not have it. For `tls`, the default of the cluster's creation applies |
 //!
-//! A new cluster gets mutual TLS, or only between its members if it has `auth`. A record can be outdated or erased, so
+//! A new cluster gets mutual TLS, or only between its members if the subchart gives it `auth`. A record can be outdated or erased, so
 //! it never weakens what the running members show. A spec can be outdated too: `spec.disable` of a restored export counts
 //! only once the resource has adopted its volumes.
 
@@ -157,7 +157,7 @@ impl<'a> Assessment<'a> {
             None if is_disabled || observed.spec.bootstrap.plaintext || replaces_open_volumes => {
                 DefaultTls::Plaintext
             }
-            None if observed.spec.auth.is_some() => DefaultTls::Peers,
+            None if observed.spec.auth.is_some() && observed.is_from_subchart => DefaultTls::Peers,
             None => DefaultTls::Mutual,
         }
     }
@@ -184,7 +184,7 @@ pub(crate) fn is_set(spec: &KvorumClusterSpec, section: Protection) -> bool {
 }
 
 /// Returns the `tls` section that a default stands for.
-pub(crate) fn default_section(default: DefaultTls) -> Option<TlsSpec> {
+pub fn default_section(default: DefaultTls) -> Option<TlsSpec> {
     match default {
         DefaultTls::Plaintext => None,
         DefaultTls::Peers => Some(TlsSpec {

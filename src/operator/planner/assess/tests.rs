@@ -47,7 +47,7 @@ fn a_new_cluster_is_closed_unless_it_asks() {
     for (spec, expected) in [
         ("{}", Some(DefaultTls::Mutual)),
         ("{disable: [auth, networkPolicy]}", Some(DefaultTls::Mutual)),
-        ("{auth: {}}", Some(DefaultTls::Peers)),
+        ("{auth: {}}", Some(DefaultTls::Mutual)),
         ("{disable: [tls]}", Some(DefaultTls::Plaintext)),
         ("{auth: {}, bootstrap: {plaintext: true}}", Some(DefaultTls::Plaintext)),
         ("{tls: {}, bootstrap: {plaintext: true}}", None),
@@ -99,8 +99,10 @@ fn the_status_is_enough_to_derive_the_settings() {
 }
 
 #[test]
-fn with_auth_only_the_peers_use_tls() {
-    let observed = resource("{auth: {}}");
+fn with_auth_from_the_subchart_only_the_peers_use_tls() {
+    let from_subchart = |spec| Observed { is_from_subchart: true, ..resource(spec) };
+    assert_eq!(default_tls(&from_subchart("{}")), Some(DefaultTls::Mutual));
+    let observed = from_subchart("{auth: {}}");
     let tls = EffectiveSpec::of(&observed).settings.tls();
     assert!(tls.mode == TlsMode::Strict && tls.allow_plaintext_clients && !tls.advertises_https());
     assert_eq!(crate::report::endpoints(&observed), ["http://db-client.prod.svc:2379"]);
@@ -189,7 +191,8 @@ fn invalid_specs_name_the_fix() {
     assert_eq!(errors(with_status(resource("{featureLevel: 0}"), "{}")), "");
     let user = || resource("{auth: {users: [{name: db-client}]}}");
     assert!(errors(with_status(user(), "{defaultTls: Mutual}")).contains("use another name"));
-    assert_eq!(errors(user()), "");
+    assert!(errors(user()).contains("use another name"));
+    assert_eq!(errors(with_status(user(), "{defaultTls: Peers}")), "");
 }
 
 #[test]

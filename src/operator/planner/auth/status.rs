@@ -162,8 +162,16 @@ fn enforced(observed: &Observed, store: &Store) -> Verdict {
         return Verdict::new(True, SharedCertificateIsUser, message);
     }
     if assess(observed).protections().default_tls == Some(kvorum_api::DefaultTls::Peers) {
-        let message =
-            format!("authentication is enforced; clients connect without TLS unless you set spec.tls{note}");
+        let after_loss = match observed.is_from_subchart {
+            true => "",
+            false => {
+                "; a new cluster from this manifest would require mutual TLS, so to keep http, set \
+                 tls: {allowPlaintextClients: true, requireClientCertificate: false}"
+            }
+        };
+        let message = format!(
+            "authentication is enforced; clients connect without TLS unless you set spec.tls{after_loss}{note}"
+        );
         return Verdict::new(True, AuthEnforced, message);
     }
     if assess(observed).protections().has_tls() {

@@ -56,6 +56,8 @@ pub struct Memory<'a> {
 
     // The last known values of settings and measurements, for when no member responds.
     pub feature_level: Option<i32>,
+    /// The oldest release among the members.
+    pub release: Option<&'a str>,
     pub timing: Option<&'a TimingStatus>,
     pub storage: Option<StorageStatus>,
     pub memory: Option<MemoryStatus>,
@@ -98,6 +100,7 @@ impl<'a> Memory<'a> {
             spent_confirmation: status.spent_confirmation.as_ref(),
             is_published: status.observed_generation > 0,
             feature_level: status.feature_level,
+            release: status.kvorum_version.as_deref(),
             timing: status.timing.as_ref(),
             storage: status.storage,
             memory: status.memory,

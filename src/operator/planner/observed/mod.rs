@@ -100,6 +100,8 @@ pub struct Observed {
     pub predecessor_claim: Option<String>,
     /// Whether the annotation [`crate::names::CUT_OVER`] is `true`.
     pub is_cut_over: bool,
+    /// Whether the resource has the annotation [`crate::names::CHART`].
+    pub is_from_subchart: bool,
     /// Whether Velero created the resource from an export, whose spec can be older than the volumes.
     pub is_from_export: bool,
     /// The state of discovery during bootstrap.
@@ -200,6 +202,7 @@ impl Observed {
             restart: None,
             predecessor_claim: None,
             is_cut_over: false,
+            is_from_subchart: false,
             is_from_export: false,
             import: Default::default(),
             compared: Default::default(),

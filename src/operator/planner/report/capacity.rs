@@ -5,9 +5,10 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kvorum_api::{CapacityLimit, CapacityStatus, CapacityTrend, ConditionReason, ConditionStatus};
 use kvorum_core::space::{Forecast, Limit, Usage, threshold};
 
-use crate::arguments::names;
+use crate::arguments::{has_default_min_retention, names};
 use crate::backup::whole_seconds;
 use crate::condition::Verdict;
+use crate::feature::{EARLY_COMPACTION_LEVEL, cluster_level, has_default_release};
 use crate::observed::Observed;
 use crate::space;
 
@@ -92,7 +93,7 @@ pub(super) fn pressure(observed: &Observed, threshold: i32) -> Option<Verdict> {
 
 /// Returns the warning about history that nothing compacts.
 pub(super) fn uncompacted(observed: &Observed) -> Option<Verdict> {
-    if compacts(observed) || observed.awaits_import() {
+    if compacts(observed) || compacts_early_by_default(observed) || observed.awaits_import() {
         return None;
     }
     let capacity = status(observed)?;
@@ -138,6 +139,8 @@ pub(super) fn remedy(observed: &Observed) -> Option<String> {
         format!(
             "history fills it, so {raise}, or discard all history with `kubectl kvorum ctl {target} -- compaction {revision}`"
         )
+    } else if compacts_early_by_default(observed) {
+        format!("the history of the last five minutes fills it, so {raise}")
     } else if !compacts(observed) {
         format!("history fills it, so {raise}, or {}", enable_compaction(observed))
     } else if observed.spec.auto_compaction.min_retention.is_some() {
@@ -162,6 +165,12 @@ fn fits_twice(observed: &Observed, quota_bytes: i64) -> bool {
 fn compacts(observed: &Observed) -> bool {
     observed.spec.auto_compaction.retention.contains(|digit| matches!(digit, '1'..='9'))
         || names(&observed.spec, &["auto-compaction-retention"])
+}
+
+fn compacts_early_by_default(observed: &Observed) -> bool {
+    has_default_min_retention(&observed.spec)
+        && has_default_release(observed)
+        && cluster_level(observed) >= Some(EARLY_COMPACTION_LEVEL)
 }
 
 fn enable_compaction(observed: &Observed) -> String {

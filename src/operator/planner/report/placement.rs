@@ -13,7 +13,7 @@ use crate::condition::Verdict;
 use crate::names::REPLACE;
 use crate::observed::membership::Membership;
 use crate::observed::{Observed, Topology};
-use crate::placement::{Level, Placement, Risk};
+use crate::placement::{Level, Placement, Risk, rebalances};
 use crate::plan::{is_move_stuck, misplaced_member};
 
 const RETRY_DELAY: SignedDuration = SignedDuration::from_hours(1);
@@ -83,11 +83,8 @@ fn at_risk(membership: &Membership<'_>, risk: &Risk, outcome: Outcome<'_>) -> Ve
         );
     }
     let is_moving = matches!(outcome, Outcome::Planned { effective, .. } if misplaced_member(effective, membership).is_some());
-    let advice = match (
-        observed.spec.replacement.rebalance,
-        &observed.topology,
-        &observed.last_status.rebalance_retry_time,
-    ) {
+    let advice = match (rebalances(observed), &observed.topology, &observed.last_status.rebalance_retry_time)
+    {
         _ if is_moving => "a member is being moved".to_owned(),
         (true, Topology::Unreadable(cause), _) => format!("no member can be moved: {cause}"),
         (true, _, Some(retry)) => {
@@ -115,6 +112,6 @@ pub(super) fn retry_time(
         (Some(membership), Outcome::Planned { effective, .. }) if is_move_stuck(effective, membership) => {
             Some(Time(crate::backup::whole_seconds(observed.now) + RETRY_DELAY))
         }
-        _ => previous.filter(|time| observed.spec.replacement.rebalance && observed.now < time.0),
+        _ => previous.filter(|time| rebalances(observed) && observed.now < time.0),
     }
 }

@@ -80,6 +80,11 @@ fn a_retention_may_be_days_or_an_unquoted_number() {
     assert!(
         crate::arguments::environment(&days).iter().any(|variable| variable.value.as_deref() == Some("48h"))
     );
+    let has_default = |compaction: Value| {
+        let variables = crate::arguments::environment(&spec(compaction));
+        variables.iter().any(|variable| variable.name == "KVORUM_DEFAULT_COMPACTION_MIN_RETENTION")
+    };
+    assert!(has_default(json!({})) && !has_default(json!({ "minRetention": 0 })));
     let mixed =
         crate::arguments::environment(&spec(json!({ "retention": "1d12h", "minRetention": "1d30m" })));
     assert!(mixed.iter().any(|variable| variable.value.as_deref() == Some("24h30m0s")));

@@ -323,7 +323,7 @@ fn client_pool(config: &Config, budget: Budget) -> Pool {
 
 fn compaction(config: &Config) -> rpc::Compaction {
     rpc::Compaction {
-        is_automatic: config.auto_compaction.or(config.min_retention).is_some(),
+        is_automatic: config.auto_compaction.is_some(),
         is_by_revision: matches!(config.auto_compaction, Some(super::config::AutoCompaction::Revision(_))),
         can_be_early: config.min_retention.is_some(),
     }

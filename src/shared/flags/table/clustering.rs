@@ -33,6 +33,10 @@ pub(super) const CLUSTERING: &[Flag] = &[
             "Compact early, down to this retention, if history fills 75% of the quota, the disk or the memory. \
              Needs feature level 4.",
         ),
+    Flag::text("kvorum-default-compaction-min-retention", "0")
+        .releases(Releases::Kvorum)
+        .range("a duration, in both modes and with any retention; 0 disables it")
+        .help("The minimum retention if --kvorum-auto-compaction-min-retention is not set. The operator sets 5m."),
     Flag::uint("max-learners", "1")
         .releases(Releases::Since36)
         .help("Maximum number of learners in the cluster."),

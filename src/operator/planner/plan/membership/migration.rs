@@ -5,7 +5,7 @@
 //! 1. The user has asked to replace it.
 //! 2. Its volume is bound to a node that is being drained, and `spec.replacement.onDrain` is `Migrate`.
 //! 3. `spec.storage` asks for another storage class or a smaller volume.
-//! 4. It shares its node or zone with too many voters, and `spec.replacement.rebalance` is set.
+//! 4. It shares its node or zone with too many voters, and `spec.replacement.rebalance` is on.
 
 use std::cmp::Reverse;
 
@@ -15,7 +15,7 @@ use kvorum_api::OnDrain;
 use crate::effective::EffectiveSpec;
 use crate::observed::membership::{ListedMember, Membership};
 use crate::observed::{Avoid, Volume};
-use crate::placement::{Placement, Risk};
+use crate::placement::{Placement, Risk, rebalances};
 use crate::plan::{claims, health};
 use crate::reason::Reason;
 use crate::resize;
@@ -114,11 +114,14 @@ pub(crate) fn misplaced_member<'r, 'o>(
 ) -> Option<Misplaced<'r, 'o>> {
     let observed = membership.observed;
     let is_postponed = observed.memory().rebalance_retry_time.is_some_and(|time| observed.now < time);
-    if !effective.spec.replacement.rebalance || is_postponed || membership.voters() < effective.replicas {
+    if is_postponed || membership.voters() < effective.replicas {
         return None;
     }
     let placement = Placement::of(membership, effective.replicas)?;
     let risk = placement.risk()?;
+    if !rebalances(observed) {
+        return None;
+    }
     let members = risk.members.iter().filter_map(|name| membership.member(name));
     let member = members.min_by_key(|member| {
         (member.healthy(), membership.is_leader(member.listed.id), Reverse(member.name.ordinal()))

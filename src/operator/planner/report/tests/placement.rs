@@ -19,7 +19,7 @@ fn cluster(members: [&str; 3], suitable: &[&str]) -> Observed {
     let zones = members.iter().chain(suitable).map(|node| ((*node).to_owned(), node[..1].to_owned()));
     let suitable = suitable.iter().map(|node| (*node).to_owned()).collect();
     observed.topology = Topology::Known(Nodes { zones: zones.collect(), suitable, has_karpenter: false });
-    observed.spec.replacement.rebalance = true;
+    observed.spec.replacement.rebalance = Some(true);
     observed
 }
 
@@ -43,7 +43,7 @@ fn a_member_moves_only_if_better_placement_is_possible() {
         assert_condition(&report_of(&observed), PlacementSafe, status, reason);
         assert_eq!(matches!(step(&observed), Step::Start(_)), is_avoidable, "{members:?} {suitable:?}");
 
-        observed.spec.replacement.rebalance = false;
+        observed.spec.replacement.rebalance = Some(false);
         assert_eq!(step(&observed), Step::Nothing);
         assert_eq!(report_of(&observed).warnings(&observed.last_status).len(), usize::from(is_avoidable));
     }
@@ -118,4 +118,28 @@ fn a_successor_may_take_the_node_of_its_predecessor() {
     nodes.has_karpenter = true;
     let Step::Start(start) = step(&observed) else { panic!("{:?}", step(&observed)) };
     assert_eq!(start.avoid, Avoid { occupied_nodes: Vec::new(), ..expected });
+}
+
+#[test]
+fn an_unset_rebalance_is_on_once_all_members_run_0_8() {
+    let moves = |minors: [u32; 3], change: fn(&mut Observed)| {
+        let mut observed = cluster(["a1", "a1", "a2"], &["a1", "a2", "a3"]);
+        observed.spec.replacement.rebalance = None;
+        change(&mut observed);
+        let settings = EffectiveSpec::of(&observed).settings;
+        observed.pods_mut().for_each(|(_, pod)| pod.settings = settings.clone());
+        for (ordinal, minor) in (0..).zip(minors) {
+            observed.state_mut(&MemberName::new("db", ordinal)).release = format!("0.{minor}").parse().ok();
+        }
+        assert_condition(&report_of(&observed), PlacementSafe, False, QuorumOnOneNode);
+        matches!(step(&observed), Step::Start(_))
+    };
+    assert!(moves([8, 8, 8], |_| {}));
+    assert!(!moves([8, 7, 8], |_| {}));
+    assert!(!moves([8, 8, 8], |observed| observed.spec.replacement.enabled = false));
+    assert!(!moves([8, 8, 8], |observed| observed
+        .spec
+        .pod
+        .topology_spread_constraints
+        .push(Default::default())));
 }

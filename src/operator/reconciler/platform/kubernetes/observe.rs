@@ -5,7 +5,7 @@ use k8s_openapi::api::core::v1::{ContainerStateTerminated, ContainerStatus, Pers
 use kube::ResourceExt;
 use kube::core::ObjectMeta;
 use kvorum_planner::names::{
-    CLIENT_PORT, CUT_OVER, DISCOVERY_PORT, MemberName, REPLACE, RESTART, discovery_name,
+    CHART, CLIENT_PORT, CUT_OVER, DISCOVERY_PORT, MemberName, REPLACE, RESTART, discovery_name,
 };
 use kvorum_planner::observed::{
     Claim, Confirmed, Growth, Identity, Member, MemberPod, Observed, PodState, Registry, Service, Volume,
@@ -53,6 +53,7 @@ pub(super) fn observed(found: &Found) -> Result<Observed, PlatformError> {
         replace_annotation: cluster.annotations().get(REPLACE).map(|member| member.trim().to_owned()),
         restart: restart_value(&cluster.metadata).cloned(),
         is_cut_over: cluster.annotations().get(CUT_OVER).is_some_and(|value| value == "true"),
+        is_from_subchart: cluster.annotations().contains_key(CHART),
         is_from_export: cluster.labels().contains_key("velero.io/restore-name"),
         registry: registry(found),
         confirmed: Confirmed::read(cluster.annotations()),

@@ -11,6 +11,9 @@ use super::AutoCompaction;
 pub(super) fn min_retention(settings: &Settings) -> Result<Option<AutoCompaction>, String> {
     use AutoCompaction::{Periodic, Revision};
     const FLAG: &str = "kvorum-auto-compaction-min-retention";
+    if !settings.is_set(FLAG) {
+        return default_min_retention(settings);
+    }
     let text = settings.text(FLAG);
     match (retention(settings, FLAG), retention(settings, "auto-compaction-retention")?) {
         (Ok(None), _) if !text.starts_with('-') => Ok(None),
@@ -21,6 +24,15 @@ pub(super) fn min_retention(settings: &Settings) -> Result<Option<AutoCompaction
             settings.text("auto-compaction-retention")
         )),
     }
+}
+
+/// The operator cannot know every way in which the retention is set, so this value need not agree with it.
+fn default_min_retention(settings: &Settings) -> Result<Option<AutoCompaction>, String> {
+    const FLAG: &str = "kvorum-default-compaction-min-retention";
+    let text = settings.text(FLAG);
+    let nanos = GoDuration::parse(&text).and_then(|period| u64::try_from(period.nanos).ok());
+    let nanos = nanos.ok_or_else(|| format!("--{FLAG}={text}: use a duration such as 5m, or 0"))?;
+    Ok((nanos > 0).then(|| AutoCompaction::Periodic(Duration::from_nanos(nanos))))
 }
 
 pub(super) fn retention(settings: &Settings, flag: &str) -> Result<Option<AutoCompaction>, String> {

@@ -272,6 +272,26 @@ fn only_the_minimum_retention_takes_days() {
 }
 
 #[test]
+fn the_default_minimum_retention_fits_every_retention_and_yields_to_the_flag() {
+    let floor = |flags: &str| {
+        let line = format!("--kvorum-default-compaction-min-retention 5m {flags}");
+        load(&line).expect(flags).min_retention
+    };
+    let five_minutes = Some(AutoCompaction::Periodic(Duration::from_secs(300)));
+    for flags in [
+        "",
+        "--auto-compaction-retention 1m",
+        "--auto-compaction-mode revision --auto-compaction-retention 9",
+    ] {
+        assert_eq!(floor(flags), five_minutes, "{flags}");
+    }
+    assert_eq!(floor("--kvorum-auto-compaction-min-retention 0"), None);
+    assert_eq!(load("").expect("the defaults").min_retention, None);
+    let error = load("--kvorum-default-compaction-min-retention 5").expect_err("no unit").to_string();
+    assert!(error.ends_with("use a duration such as 5m, or 0"), "{error}");
+}
+
+#[test]
 fn the_short_help_has_only_the_common_flags() {
     let [short, long] = ["-h", "--help"].map(|line| load(line).expect_err(line).report());
     assert_eq!(short.matches("\n  --").count(), 11, "{short}");

@@ -306,6 +306,7 @@ impl World {
             rebalance_retry_time: _,
             pending_changes: _,
             feature_level: _,
+            release: _,
             timing: _,
             storage: _,
             memory: _,

@@ -148,6 +148,7 @@ impl World {
             restart: self.restart.clone(),
             predecessor_claim: self.predecessor_claim.clone(),
             is_cut_over: false,
+            is_from_subchart: false,
             is_from_export: false,
             import: Default::default(),
             compared: self.compared.clone(),
