@@ -26,6 +26,7 @@ spec:
     - name: {{ $service.clientPortNameOverride | default "client" | toJson }}
       port: {{ include "kvorum-etcd.port" . }}
       targetPort: client
+      appProtocol: tcp
       {{- with $service.nodePorts.client | default $service.nodePorts.clientPort }}
       nodePort: {{ int . }}
       {{- end }}

@@ -34,7 +34,7 @@ pub(crate) fn proven_size(observed: &Observed) -> Option<String> {
 
 /// Returns whether `spec.storage.allowShrink` asks to replace this PVC.
 pub(crate) fn is_too_large(observed: &Observed, claim: &Claim) -> bool {
-    // Kubernetes rounds fractional quantities up.
+    // The API server and the operator may round a fractional quantity to different bytes.
     observed.spec.storage.allow_shrink
         && observed.declared_storage.is_some_and(|declared| {
             claim.shrunk_to_bytes.unwrap_or(claim.requested_bytes) > declared.size_bytes + 1

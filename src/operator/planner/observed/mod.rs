@@ -249,13 +249,25 @@ impl Observed {
 
     /// Returns the node that the volume is bound to, if it accepts no new Pods.
     pub fn closed_node_of<'o>(&'o self, volume: &'o Volume) -> Option<&'o str> {
-        let is_closed = |state| matches!(state, Node::Cordoned | Node::Draining);
+        let is_closed = |state| matches!(state, Node::Cordoned | Node::Draining | Node::OutOfService);
         self.node_of(volume).filter(|(_, state)| is_closed(*state)).map(|(node, _)| node)
     }
 
     /// Returns the node that the volume is bound to, if that node is gone.
     pub fn lost_node_of<'o>(&'o self, volume: &'o Volume) -> Option<&'o str> {
         self.node_of(volume).filter(|(_, state)| *state == Node::Gone).map(|(node, _)| node)
+    }
+
+    /// Returns the node that the volume is bound to, if that node is gone or out of service.
+    pub(crate) fn stopped_node_of<'o>(&'o self, volume: &'o Volume) -> Option<&'o str> {
+        self.node_of(volume)
+            .filter(|(_, state)| matches!(state, Node::Gone | Node::OutOfService))
+            .map(|(node, _)| node)
+    }
+
+    /// Returns whether no Pod can read the volume now. A volume without data is not worth the wait for its node.
+    pub(crate) fn is_out_of_reach(&self, volume: &Volume) -> bool {
+        volume.is_lost() || self.stopped_node_of(volume).is_some()
     }
 
     /// Returns whether the volume or its node is lost.

@@ -67,7 +67,9 @@ pub enum Node {
     Cordoned,
     /// It accepts no new Pods, and is being drained.
     Draining,
-    /// It was deleted or tainted as out of service.
+    /// It has the taint `out-of-service`, so it runs no Pod. It may return with its volumes, as after a reboot.
+    OutOfService,
+    /// It was deleted, and its local volumes with it.
     Gone,
 }
 

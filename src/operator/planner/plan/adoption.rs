@@ -65,7 +65,7 @@ fn seems_unused(observed: &Observed, AssessedVolume { volume, role, .. }: &Asses
     *role == VolumeRole::Unused
         && volume.claim.as_ref().is_some_and(|claim| claim.ever_bound)
         && !volume.is_terminating()
-        && !observed.is_gone(volume)
+        && !observed.is_out_of_reach(volume)
         && observed.cluster_id().is_none()
 }
 

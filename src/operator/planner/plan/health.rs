@@ -4,7 +4,8 @@
 //! module finds two kinds of failure:
 //!
 //! - **At once**, if its data is gone: its volume is missing, empty or corrupt, or is bound to a deleted node. A member
-//!   whose PVC is terminating serves until its Pod stops, for example in a rolling update. It fails only then.
+//!   whose PVC is terminating serves until its Pod stops, for example in a rolling update. It fails only then. A
+//!   member on a node that is out of service also fails at once, but keeps its vote until its successor has room.
 //! - **After a timeout**, if the leader cannot replicate to it. The timer starts at `unreachableSince` in the member's
 //!   status, and runs for `spec.replacement.unhealthyAfterSeconds`. [`unreachable_since`] lists what resets it.
 //!
@@ -51,6 +52,8 @@ pub(crate) enum Health {
     Copied,
     /// Its volume is bound to this node, which is gone.
     NodeGone { node: String },
+    /// Its volume is bound to this node, which is out of service. The member has stopped, but its data may return.
+    NodeOutOfService { node: String },
     /// Its volume is bound to this node, which has evicted its Pod and accepts no new one.
     Drained { node: String },
     /// It does not serve, and the operator does not know whether the leader can replicate to it.
@@ -105,6 +108,7 @@ fn classify_response(member: &ListedMember<'_>) -> Option<Health> {
 fn classify_node(membership: &Membership<'_>, member: &ListedMember<'_>) -> Option<Health> {
     match bound_node(membership, member)? {
         (node, Node::Gone) => Some(Health::NodeGone { node: node.to_owned() }),
+        (node, Node::OutOfService) => Some(Health::NodeOutOfService { node: node.to_owned() }),
         (node, Node::Cordoned | Node::Draining) if !member.is_scheduled() => {
             Some(Health::Drained { node: node.to_owned() })
         }
@@ -274,7 +278,7 @@ pub(crate) fn draining_node<'o>(membership: &Membership<'o>, member: &ListedMemb
     match bound_node(membership, member)? {
         (node, Node::Draining) => Some(node),
         (node, Node::Cordoned) if !member.is_scheduled() => Some(node),
-        (_, Node::Usable | Node::Cordoned | Node::Gone) => None,
+        (_, Node::Usable | Node::Cordoned | Node::OutOfService | Node::Gone) => None,
     }
 }
 

@@ -16,10 +16,10 @@ pub(super) fn check(spec: &KvorumClusterSpec) -> Vec<String> {
         ));
     }
     let size = &spec.storage.size;
-    if quantity(size).is_none() {
+    if !is_size(size) {
         errors.push(format!("spec.storage.size is {size}: must be a quantity such as 8Gi"));
     }
-    if let Some(quota) = spec.storage.quota.as_ref().filter(|quota| quantity(quota).is_none()) {
+    if let Some(quota) = spec.storage.quota.as_ref().filter(|quota| !is_size(quota)) {
         errors.push(format!("spec.storage.quota is {quota}: must be a quantity such as 2Gi"));
     }
     errors
@@ -35,7 +35,7 @@ fn is_retention(text: &str) -> bool {
 pub(super) fn resource_errors(pod: &PodSettings) -> impl Iterator<Item = String> {
     let lists = pod.resources.iter().flat_map(|all| [("limits", &all.limits), ("requests", &all.requests)]);
     lists.flat_map(|(kind, amounts)| {
-        let invalid = amounts.iter().flatten().filter(|(_, amount)| !is_quantity(&amount.0));
+        let invalid = amounts.iter().flatten().filter(|(_, amount)| quantity(&amount.0).is_none());
         invalid.map(move |(name, amount)| {
             format!(
                 "spec.pod.resources.{kind}.{name} is {}: must be a quantity such as 1Gi or 500m",
@@ -45,28 +45,32 @@ pub(super) fn resource_errors(pod: &PodSettings) -> impl Iterator<Item = String>
     })
 }
 
-/// Returns whether `text` is a non-negative Kubernetes quantity.
-fn is_quantity(text: &str) -> bool {
-    let text = text.strip_prefix('+').unwrap_or(text);
-    let suffix = text.trim_start_matches(|c: char| c.is_ascii_digit() || c == '.');
-    let is_exponent = suffix.strip_prefix(['e', 'E']).is_some_and(|power| power.parse::<i32>().is_ok());
-    let is_unit = matches!(suffix, "n" | "u" | "m") || quantity(&format!("1{suffix}")).is_some();
-    text[..text.len() - suffix.len()].parse::<f64>().is_ok() && (is_exponent || is_unit)
+/// Returns whether `text` is a size that the CRD accepts: a plain number, with no suffix below a byte.
+pub(super) fn is_size(text: &str) -> bool {
+    let number = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
+    number.starts_with(|c: char| c.is_ascii_digit())
+        && number.chars().all(|c| c.is_ascii_digit() || c == '.')
+        && !text.ends_with(['n', 'u', 'm'])
+        && quantity(text).is_some()
 }
 
 /// Kubernetes accepts only these spellings.
 const SIZE_SUFFIXES: [&str; 13] = ["", "k", "Ki", "M", "Mi", "G", "Gi", "T", "Ti", "P", "Pi", "E", "Ei"];
 
-/// Returns the approximate number of bytes in a storage size.
+/// Returns the value of any non-negative Kubernetes quantity. The API server stores `1.2Gi` as `1288490188800m`.
+///
+/// Rounding to whole bytes would change the flags that are derived from `0.7Gi`, and restart the members. So sizes that
+/// differ by less than a byte count as equal.
 pub fn quantity(text: &str) -> Option<f64> {
-    let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
-    let suffix = &text[digits.len()..];
-    if !SIZE_SUFFIXES.contains(&suffix) {
-        return None;
+    let text = text.strip_prefix('+').unwrap_or(text);
+    let suffix = text.trim_start_matches(|c: char| c.is_ascii_digit() || c == '.');
+    let number: f64 = text[..text.len() - suffix.len()].parse().ok()?;
+    match suffix {
+        "m" => Some(number / 1e3),
+        "u" => Some(number / 1e6),
+        "n" => Some(number / 1e9),
+        _ if SIZE_SUFFIXES.contains(&suffix) => Some(number * parse_bytes(&format!("1{suffix}"))? as f64),
+        // Only an exponent is left, as in `12e8`.
+        _ => text.parse().ok(),
     }
-    let is_decimal = digits.chars().all(|c| c.is_ascii_digit() || c == '.')
-        && digits.starts_with(|c: char| c.is_ascii_digit());
-    let number: f64 = is_decimal.then(|| digits.parse().ok())??;
-    // Rounding to whole bytes would change the flags that are derived from `0.7Gi`, and restart the members.
-    Some(number * parse_bytes(&format!("1{suffix}"))? as f64)
 }

@@ -78,9 +78,9 @@ pub fn document_with_status(
     let spec = &cluster.spec;
     let mut errors = formats::check(spec);
     // The admission rules cannot be evaluated on a malformed size.
-    errors.extend(match bytes(&spec.storage.size) {
-        Some(_) => rules::check_write(name, spec, old, status),
-        None => rules::check_stored(name, spec),
+    errors.extend(match formats::is_size(&spec.storage.size) {
+        true => rules::check_write(name, spec, old, status),
+        false => rules::check_stored(name, spec),
     });
     errors.extend(old.and_then(|old| crate::import::point::check_edit(old, spec, status)));
     if old.is_none_or(|old| old.pod.resources != spec.pod.resources) {

@@ -199,8 +199,5 @@ fn default_resources(cluster: &KvorumClusterSpec) -> ResourceRequirements {
 
 /// Parses a quantity into thousandths of its unit.
 pub(crate) fn parse_millis(quantity: &str) -> Option<u128> {
-    match quantity.strip_suffix('m') {
-        Some(millis) => millis.parse().ok(),
-        None => Some((bytes(quantity).or_else(|| quantity.parse().ok())? * 1000.0).round() as u128),
-    }
+    Some((bytes(quantity)? * 1000.0).round() as u128)
 }

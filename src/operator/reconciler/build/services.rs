@@ -130,6 +130,8 @@ fn port(name: &str, target: &str, number: u16) -> ServicePort {
         name: Some(name.to_owned()),
         port: i32::from(number),
         protocol: Some("TCP".to_owned()),
+        // A service mesh that detects gRPC repeats a request after `unavailable`, although a write may have taken effect.
+        app_protocol: (target == "client").then(|| "tcp".to_owned()),
         target_port: Some(IntOrString::String(target.to_owned())),
         ..ServicePort::default()
     }

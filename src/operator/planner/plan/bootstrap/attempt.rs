@@ -182,7 +182,7 @@ pub(super) fn lost_after_grant(observed: &Observed, initial_members: &[MemberNam
             .member(name)
             .uninitialized()
             .is_some_and(|uninitialized| uninitialized.directory_id.as_ref() != Some(&granted_id));
-        has_other_id || observed.volume(name).is_none_or(|volume| observed.is_gone(volume))
+        has_other_id || observed.volume(name).is_none_or(|volume| observed.is_out_of_reach(volume))
     };
     initial_members.iter().filter(is_lost).cloned().collect()
 }

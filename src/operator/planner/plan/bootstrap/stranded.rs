@@ -47,6 +47,6 @@ fn volume_loss(observed: &Observed, name: &MemberName) -> Option<Reason> {
     if volume.is_lost() {
         return Some(Reason::DiskMissing { member: name.clone() });
     }
-    let node = observed.lost_node_of(volume)?.to_owned();
+    let node = observed.stopped_node_of(volume)?.to_owned();
     Some(Reason::InitialMemberNodeGone { member: name.clone(), node })
 }

@@ -1,6 +1,6 @@
 //! Chooses the next change of members. The first rule that applies wins:
 //!
-//! 1. Remove a failed member, unless it is an unreachable or drained voter that `spec.replicas` still needs. No member
+//! 1. Remove a failed member, unless it is a voter that may return and that `spec.replicas` still needs. No member
 //!    counts as failed during a scale-in, or while a learner is ready for its promotion.
 //! 2. Change nothing else while the cluster has a member that the operator did not create.
 //! 3. Remove the members in excess of `spec.replicas`.

@@ -35,6 +35,8 @@ enum Cause {
     Data { detail: String },
     /// The leader has been unable to replicate to it for the whole replacement timeout.
     Unreachable { since: Timestamp },
+    /// Its volume is bound to a node that is out of service.
+    OutOfService { node: String },
     /// Its volume is bound to a drained node, and its Pod has been evicted.
     Drained { node: String },
     /// The user has asked to replace a learner or an unhealthy voter.
@@ -44,7 +46,7 @@ enum Cause {
 impl Failure<'_, '_> {
     /// Returns whether it is a voter with intact data, which could rejoin while its successor has no room.
     pub(super) fn may_return(&self) -> bool {
-        matches!(self.cause, Cause::Unreachable { .. } | Cause::Drained { .. })
+        matches!(self.cause, Cause::Unreachable { .. } | Cause::OutOfService { .. } | Cause::Drained { .. })
             && !self.member.listed.learner
             && !self.is_requested
     }
@@ -67,6 +69,10 @@ impl Failure<'_, '_> {
                 };
                 Reason::MemberFailed { member, why }
             }
+            Cause::OutOfService { node } => Reason::MemberFailed {
+                member,
+                why: format!("its volume is bound to node {node}, which is out of service"),
+            },
             Cause::Drained { node } => Reason::NodeDrained { member, node: node.clone() },
             Cause::Requested => Reason::ReplacementRequested { member },
         }
@@ -74,7 +80,8 @@ impl Failure<'_, '_> {
 
     /// Returns whether `spec.replacement.enabled` and `maxPerHour` apply.
     fn is_automatic(&self) -> bool {
-        matches!(self.cause, Cause::Data { .. } | Cause::Unreachable { .. }) && !self.is_requested
+        matches!(self.cause, Cause::Data { .. } | Cause::Unreachable { .. } | Cause::OutOfService { .. })
+            && !self.is_requested
     }
 }
 
@@ -133,6 +140,7 @@ fn find_cause(
         Health::Unreachable { since } => {
             (observed.now >= health::failure_time(observed, since)).then_some(Cause::Unreachable { since })
         }
+        Health::NodeOutOfService { node } => Some(Cause::OutOfService { node }),
         Health::Drained { node } => {
             // A learner has no data worth waiting for. One that never started stays, because its successor might not
             // start either.

@@ -112,7 +112,8 @@ fn is_usable(observed: &Observed, name: &MemberName, volume: &Volume) -> bool {
     let is_stuck = observed.pod(name).is_some_and(|pod| {
         pod.state.is_stopping() && pod.node.is_some() && pod.is_older(observed.now, health::timeout(observed))
     });
-    let is_unavailable = observed.is_gone(volume) || (volume.is_terminating() && !claims::is_unbound(volume));
+    let is_unavailable =
+        observed.is_out_of_reach(volume) || (volume.is_terminating() && !claims::is_unbound(volume));
     name.ordinal() >= observed.first_unused_ordinal() && !is_stuck && !is_unavailable
 }
 

@@ -12,6 +12,7 @@ use kvorum_core::types::{LogIndex, Term};
 
 use super::super::safety::quorum;
 use super::record::{has_epoch_changed, is_managed, may_not_sync};
+use crate::advice::Advice;
 use crate::assess::{VolumeRole, assess};
 use crate::effective::EffectiveSpec;
 use crate::names::MemberName;
@@ -161,6 +162,19 @@ impl<'a> Members<'a> {
     pub(super) fn unknown(&self) -> Vec<String> {
         let unknown = |member: &&Classified<'_>| matches!(member.fate, Fate::Unknown | Fate::Starting);
         self.voters().filter(unknown).map(|member| member.display_name.clone()).collect()
+    }
+
+    /// Asks for the unknown voters. `cause` is empty, or the platform's explanation in parentheses.
+    pub(super) fn ask_for_unknown(&self, observed: &Observed, cause: String) -> Advice {
+        let unknown = self.voters().filter(|voter| voter.fate == Fate::Unknown);
+        let nodes =
+            unknown.filter_map(|voter| observed.stopped_node_of(observed.volume(voter.name.as_ref()?)?));
+        let nodes = Vec::from_iter(BTreeSet::from_iter(nodes)).join(", ");
+        let cause = match nodes.is_empty() {
+            true => cause,
+            false => format!(" (out of service: {nodes}), or delete a Node whose disk is lost"),
+        };
+        Advice::ReturnMembers { members: self.unknown(), cause }
     }
 
     /// Returns whether all remaining volumes predate the latest epoch. Restarting them would silently undo that
@@ -400,7 +414,7 @@ fn classify_by_evidence<'a>(observed: &'a Observed, name: &MemberName, id: &str)
         return Fate::Lost;
     }
     match member.pod.as_ref().map(|pod| &pod.state) {
-        _ if volume.is_terminating() => Fate::Unknown,
+        _ if volume.is_terminating() || observed.stopped_node_of(volume).is_some() => Fate::Unknown,
         None | Some(PodState::Terminated { .. } | PodState::Starting { .. } | PodState::Stopping) => {
             Fate::Starting
         }

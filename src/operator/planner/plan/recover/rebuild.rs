@@ -53,7 +53,7 @@ pub(super) fn rebuild(
     };
     let runs = observed.pod(source).is_some_and(|pod| pod.state == PodState::Running);
     let source_has_token = observed.volume(source).is_some_and(|volume| has_token(volume, plan));
-    if !runs && let Some(node) = observed.volume(source).and_then(|volume| observed.lost_node_of(volume)) {
+    if !runs && let Some(node) = observed.volume(source).and_then(|volume| observed.stopped_node_of(volume)) {
         let advice = Advice::ReturnSource { member: source.clone(), node: node.to_owned() };
         return wait(reason, Some(advice.into()), Some(kind), Some(source));
     }

@@ -4,7 +4,6 @@ use kvorum_api::OperationKind;
 
 use super::classify::{Fate, Members};
 use super::stage::{is_terminating, wait_at, wait_for_saved_source};
-use crate::advice::Advice;
 use crate::effective::EffectiveSpec;
 use crate::observed::Observed;
 use crate::plan::action::{act, wait};
@@ -34,9 +33,13 @@ pub(super) fn revive(effective: &EffectiveSpec, observed: &Observed, members: &M
     let plan = restart::without_list(effective, observed);
     let lost = members.lost();
     let unknown = members.unknown();
-    if plan.step != Step::Nothing || lost.is_empty() || unknown.is_empty() || members.quorum_is_present() {
+    let has_stopped_node = observed.volumes().any(|(name, volume)| {
+        observed.stopped_node_of(volume).is_some() && unknown.contains(&name.to_string())
+    });
+    let has_evidence = !lost.is_empty() || has_stopped_node;
+    if plan.step != Step::Nothing || !has_evidence || unknown.is_empty() || members.quorum_is_present() {
         return plan;
     }
-    let advice = Advice::ReturnMembers { members: unknown.clone(), cause: String::new() };
+    let advice = members.ask_for_unknown(observed, String::new());
     wait_at(members, RecoveryStage::Unknown { members: unknown }, advice.into(), None)
 }

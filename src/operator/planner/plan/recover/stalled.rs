@@ -42,9 +42,9 @@ fn for_members(effective: &EffectiveSpec, observed: &Observed, plan: &Plan) -> O
         Some(WaitingOn::Starting { .. } | WaitingOn::Quorum) => String::new(),
         _ => return None,
     };
-    let members = Members::of(effective, observed).unknown();
-    Some(match members.is_empty() {
+    let members = Members::of(effective, observed);
+    Some(match members.unknown().is_empty() {
         true => Advice::RestoreElection { cause },
-        false => Advice::ReturnMembers { members, cause },
+        false => members.ask_for_unknown(observed, cause),
     })
 }

@@ -232,3 +232,18 @@ fn the_initial_members_stay_voters_until_the_first_election() {
     let observed = world.observe();
     assert_eq!(crate::owned_resources(&EffectiveSpec::of(&observed), &observed).voters.len(), 3);
 }
+
+#[test]
+fn a_voter_on_a_node_that_is_out_of_service_resumes_if_no_other_node_has_room() {
+    let mut world = three_nodes(1, 1);
+    let member = world.name(1);
+    let members = world.list.clone();
+    world.set_node(&member, Node::OutOfService);
+    world.lose_pod(&member);
+    run_for(&mut world, 20);
+    assert!(world.list == members && !world.volumes[&member].annotations.retired);
+    world.set_node(&member, Node::Usable);
+    run_for(&mut world, 20);
+    assert!(world.list == members);
+    world.assert_as_specified();
+}

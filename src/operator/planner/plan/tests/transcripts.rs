@@ -16,7 +16,7 @@ use super::stores::{at_revision, restored};
 use crate::assess::{VolumeRole, assess};
 use crate::import::Action;
 use crate::names::MemberName;
-use crate::observed::{Observed, PodState, Response};
+use crate::observed::{Node, Observed, PodState, Response};
 use crate::reason::WaitingOn;
 use crate::settings::Settings;
 use crate::step::{Plan, Step};
@@ -206,6 +206,7 @@ fn describe_member(observed: &Observed, name: &MemberName) -> String {
         Some(_) if role == Some(VolumeRole::Replaced) => Some("volume replaced"),
         Some(volume) if volume.is_terminating() => Some("volume terminating"),
         Some(volume) if observed.lost_node_of(volume).is_some() => Some("node gone"),
+        Some(volume) if observed.stopped_node_of(volume).is_some() => Some("node out of service"),
         Some(volume) if observed.closed_node_of(volume).is_some() => Some("node cordoned"),
         Some(_) => None,
     };
@@ -236,6 +237,11 @@ fn running(replicas: i32) -> Transcript {
 
 fn member(ordinal: u32) -> MemberName {
     MemberName::new("db", ordinal)
+}
+
+fn take_out_of_service(world: &mut World, ordinal: u32) {
+    world.set_node(&member(ordinal), Node::OutOfService);
+    world.lose_pod(&member(ordinal));
 }
 
 fn lose_two_volumes(world: &mut World) {
@@ -323,6 +329,24 @@ fn repairs() {
     running(3)
         .when("The node of db-2 is deleted, with its local volume.", |world| world.lose_node(&member(2)))
         .check("node-gone", "A member whose volume is on a deleted node is replaced at once");
+    running(3)
+        .when("The node of db-2 is tainted as out of service, and another node has room.", |world| {
+            take_out_of_service(world, 2)
+        })
+        .check(
+            "node-out-of-service",
+            "The voter on a node that is out of service stays until its successor has room",
+        );
+    running(3)
+        .when("The nodes of db-1 and db-2 are tainted as out of service.", |world| {
+            (1..3).for_each(|ordinal| take_out_of_service(world, ordinal));
+        })
+        .after(3600)
+        .when("The taints are removed.", |world| world.nodes.clear())
+        .check(
+            "nodes-out-of-service",
+            "The taint does not prove that a volume is lost, so no recovery starts",
+        );
     running(3)
         .when("The node of db-1 is drained.", |world| world.drain(&member(1)))
         .after(3600)

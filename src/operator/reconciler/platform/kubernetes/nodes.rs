@@ -7,7 +7,7 @@ use kvorum_planner::observed::Node;
 /// Topology keys that identify one node, in addition to those that end in `/node`.
 const NODE_KEYS: &[&str] = &["kubernetes.io/hostname", "openebs.io/nodename", "openebs.io/nodeid"];
 
-/// An administrator sets this taint to confirm that a node is down and writes to no volume.
+/// An administrator or a remediation controller sets this taint to confirm that a node is down and writes to no volume.
 const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 
 const CORDON: &str = "node.kubernetes.io/unschedulable";
@@ -49,7 +49,7 @@ pub(super) fn state(node: Option<&KubeNode>, tolerations: &[Toleration]) -> Node
     let Some(spec) = node.map(|node| node.spec.clone().unwrap_or_default()) else { return Node::Gone };
     let taints = spec.taints.unwrap_or_default();
     if taints.iter().any(|taint| taint.key == OUT_OF_SERVICE) {
-        return Node::Gone;
+        return Node::OutOfService;
     }
     let cordon = Taint { key: CORDON.to_owned(), effect: "NoSchedule".to_owned(), ..Taint::default() };
     let tolerates_cordon = tolerations.iter().any(|toleration| tolerates(toleration, &cordon));

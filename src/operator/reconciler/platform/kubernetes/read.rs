@@ -81,7 +81,9 @@ impl Kubernetes {
 
     /// Returns the expansions that an admission policy has reduced, each with its message.
     fn rewritten_sizes(&self, claims: &volumes::Claims<'_>, size: &str) -> Vec<(String, String)> {
-        let too_small = claims.iter().filter(|(_, claim)| volumes::requested(claim) < bytes(size));
+        let too_small = claims
+            .iter()
+            .filter(|(_, claim)| volumes::requested(claim).map(|requested| requested + 1.0) <= bytes(size));
         let writes = too_small.map(|(member, claim)| size_write(member, size, Some(*claim)));
         let skipped = writes.filter_map(|write| match self.check_write(&write) {
             Verdict::Skip(message) => Some((write.name, message)),

@@ -32,7 +32,7 @@ fn a_cordon_alone_is_not_a_drain() {
         (json!({ "unschedulable": true, "taints": [taint("for-members", "NoSchedule")] }), Node::Cordoned),
         (json!({ "taints": [taint("upgrade", "NoExecute")] }), Node::Usable),
         (json!({ "taints": [taint("ToBeDeletedByClusterAutoscaler", "NoSchedule")] }), Node::Draining),
-        (json!({ "taints": [taint("node.kubernetes.io/out-of-service", "NoExecute")] }), Node::Gone),
+        (json!({ "taints": [taint("node.kubernetes.io/out-of-service", "NoExecute")] }), Node::OutOfService),
     ];
     let tolerations = [Toleration {
         key: Some("for-members".to_owned()),
@@ -97,6 +97,15 @@ fn a_pvc_is_expanded_if_its_class_allows_it() {
     assert!(needs_expansion(&classes(true), &claim("1Gi", "1Gi"), &spec));
     assert_eq!(growth(&classes(true), &claim("2Gi", "1Gi"), &spec), Some(Growth::Growing));
     assert!(!needs_expansion(&classes(true), &claim("2Gi", "1Gi"), &spec), "the size is already requested");
+    // The API server stores 1.2Gi and 1.2e9 like this.
+    for stored in ["1288490188800m", "1200e6"] {
+        assert!(needs_expansion(&classes(true), &claim(stored, stored), &spec), "{stored}");
+    }
+    let mut fractional = spec.clone();
+    for (size, stored) in [("1.2Gi", "1288490188800m"), ("1.1G", "1100M")] {
+        fractional.storage.size = size.to_owned();
+        assert_eq!(growth(&classes(true), &claim(stored, stored), &fractional), None, "{size}");
+    }
     let refused = Growth::Refused("StorageClass fast does not allow volume expansion".to_owned());
     assert_eq!(growth(&classes(false), &claim("1Gi", "1Gi"), &spec), Some(refused));
     let failing = |requested: &str| {

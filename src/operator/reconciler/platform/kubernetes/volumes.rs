@@ -82,12 +82,12 @@ pub(super) fn needs_larger_quota(pod: &Pod, claim: &PersistentVolumeClaim, spec:
 
 /// Returns whether a bound PVC requests more than its capacity.
 pub(super) fn is_expanding(claim: &PersistentVolumeClaim) -> bool {
-    capacity(claim).zip(requested(claim)).is_some_and(|(capacity, requested)| capacity < requested)
+    capacity(claim).zip(requested(claim)).is_some_and(|(capacity, requested)| requested - capacity >= 1.0)
 }
 
 /// Compares the capacity, because a volume may be larger than its request.
 pub(super) fn is_smaller(claim: &PersistentVolumeClaim, spec: &KvorumClusterSpec) -> bool {
-    size(claim).zip(bytes(&spec.storage.size)).is_some_and(|(size, wanted)| size < wanted)
+    size(claim).zip(bytes(&spec.storage.size)).is_some_and(|(size, wanted)| wanted - size >= 1.0)
 }
 
 /// Names the request to expand a PVC, for messages and as the key of its rejection.
