@@ -28,7 +28,7 @@ const PURE: &[&str] = &[
     "server/state/replicated/",
     "server/state/standby/",
     "operator/planner/",
-    "operator/reconciler/build/",
+    "operator/reconciler/objects/",
 ];
 
 const RULES: &[Rule] = &[

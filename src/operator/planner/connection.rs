@@ -290,7 +290,8 @@ mod tests {
     fn layout_of(tls: Value, entry: Value) -> Result<Layout, String> {
         let auth = json!({"users": [{"name": "app"}, {"name": "api", "authentication": "Certificate"}]});
         let spec = json!({"tls": tls, "auth": auth, "connectionSecrets": [entry, {"name": "twice"}]});
-        let observed = Observed { spec: crate::fixtures::spec(spec), ..Observed::empty() };
+        let last_status = crate::fixtures::status(json!({"clusterId": "1"}));
+        let observed = Observed { spec: crate::fixtures::spec(spec), last_status, ..Observed::empty() };
         layout(&observed, &observed.spec.connection_secrets[0], &["https://a:1".into(), "https://b:1".into()])
     }
 

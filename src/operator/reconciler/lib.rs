@@ -4,7 +4,7 @@
 //! timed-out call or a spec edit needs no saved state. The decisions come from [`kvorum_planner`].
 //! [`members`] and [`platform`] do the I/O.
 
-pub mod build;
+pub mod objects;
 pub mod platform;
 pub mod members;
 pub mod leader_lease;

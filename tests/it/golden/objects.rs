@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use kvorum::api::{KvorumBackup, KvorumBackupSchedule, KvorumCluster};
-use kvorum_reconciler::build::{annotations_of, parse_annotations};
+use kvorum_reconciler::objects::{annotations_of, parse_annotations};
 use kvorum_testkit::context::kvorum_test;
 use serde::Serialize;
 use serde::de::DeserializeOwned;

@@ -8,7 +8,7 @@ use kvorum_tls::{Bundle, BundleError, CertificateNames, Usage, Verified};
 use serde::{Deserialize, Serialize};
 
 use super::verified::verify_cached;
-use crate::build::client_name;
+use crate::objects::client_name;
 use crate::platform::kubernetes::dns::CLUSTER_DOMAIN;
 
 /// The schema's limit on `spec.replicas`.
@@ -199,7 +199,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::build::addressing;
+    use crate::objects::addressing;
 
     #[test]
     fn member_names_are_requested_but_not_required() {

@@ -68,7 +68,7 @@ impl Platform for Cluster {
 impl Cluster {
     fn new() -> Self {
         let mut observed = Observed { now: timestamp(1_800_000_000), ..Observed::empty() };
-        observed.addressing = crate::build::addressing("db", "prod");
+        observed.addressing = crate::objects::addressing("db", "prod");
         observed.spec.tls = Some(TlsSpec::default());
         Self { directory: tempfile::tempdir().unwrap(), observed }
     }

@@ -16,8 +16,8 @@ use tokio::time::timeout;
 use self::lease::{ACTS_FOR, LOOK_EVERY, Move, RENEW_EVERY, Seen};
 use super::Options;
 use super::metrics::Metrics;
-use crate::build::FIELD_MANAGER;
 use crate::leader_lease::LeaderLease;
+use crate::objects::FIELD_MANAGER;
 use crate::platform::chain;
 use crate::platform::kubernetes::{ApiServer, ServerClock};
 

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use clap::Args;
 
-use crate::build::Image;
+use crate::objects::Image;
 
 /// Settings of the operator in a Pod.
 #[derive(Args, Clone, Debug)]

@@ -25,8 +25,8 @@ use tokio::time::Instant;
 
 use super::Options;
 use super::election::{LEASE_DURATION, in_time};
-use crate::build::FIELD_MANAGER;
 use crate::leader_lease::LeaderLease;
+use crate::objects::FIELD_MANAGER;
 use crate::platform::kubernetes::{ApiServer, MANAGED_BY, kube_event};
 use crate::platform::{Event, chain};
 

@@ -6,8 +6,7 @@ use super::model::{Site, World};
 use super::stories::{changes, with_a_learner_about_to_start};
 use crate::effective::EffectiveSpec;
 use crate::observed::{Node, Observed, PodState, Topology};
-use crate::step::Basis;
-use crate::step::Step;
+use crate::step::{Basis, Step};
 
 const NODES: &[&str] = &["a1", "b1", "c1"];
 
@@ -239,11 +238,12 @@ fn a_voter_on_a_node_that_is_out_of_service_resumes_if_no_other_node_has_room() 
     let member = world.name(1);
     let members = world.list.clone();
     world.set_node(&member, Node::OutOfService);
-    world.lose_pod(&member);
-    run_for(&mut world, 20);
+    world.start_outage(&member);
+    run(&mut world, 20);
     assert!(world.list == members && !world.volumes[&member].annotations.retired);
-    world.set_node(&member, Node::Usable);
-    run_for(&mut world, 20);
+    world.nodes.clear();
+    world.site.as_mut().unwrap().down.clear();
+    run(&mut world, 20);
     assert!(world.list == members);
     world.assert_as_specified();
 }

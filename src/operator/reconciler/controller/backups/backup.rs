@@ -10,7 +10,7 @@ use kvorum_planner::backup::{Cause, ClusterState, adoption};
 
 use super::objects::spec_hash;
 use super::{BackupContext, RETRY_INTERVAL, Reconcile};
-use crate::build::backup::backup_pod;
+use crate::objects::backup::backup_pod;
 use crate::platform::PlatformError;
 
 impl Reconcile for KvorumBackup {

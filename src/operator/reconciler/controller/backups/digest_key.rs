@@ -9,7 +9,7 @@ use kvorum_planner::reported::BackupReason;
 
 use super::BackupContext;
 use crate::auth_sync::generate;
-use crate::build::digest_key::{digest_secret, mount_digest_key};
+use crate::objects::digest_key::{digest_secret, mount_digest_key};
 use crate::platform::PlatformError;
 
 impl BackupContext {

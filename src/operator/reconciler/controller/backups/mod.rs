@@ -31,7 +31,7 @@ use tokio_util::sync::CancellationToken;
 pub(super) use self::metrics::BackupMetrics;
 use self::objects::Namespaced;
 use super::{Context, GuardedCluster};
-use crate::build::helper::HELPER_LABEL;
+use crate::objects::helper::HELPER_LABEL;
 use crate::platform::kubernetes::Guarded;
 use crate::platform::kubernetes::SecretCache;
 use crate::platform::{Event, PlatformError, chain, kubernetes};

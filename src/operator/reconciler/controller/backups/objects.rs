@@ -15,8 +15,8 @@ use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use super::{BackupContext, Cache};
-use crate::build::FIELD_MANAGER;
-use crate::build::helper::{HELPER_LABEL, SPEC_HASH};
+use crate::objects::FIELD_MANAGER;
+use crate::objects::helper::{HELPER_LABEL, SPEC_HASH};
 use crate::platform::kubernetes::Guarded;
 use crate::platform::kubernetes::helper_pods::missing_dependency;
 use crate::platform::kubernetes::{kube_event, post_params};

@@ -18,11 +18,11 @@ use kvorum_planner::reported::BackupReason;
 
 use super::objects::{cached_children, spec_hash};
 use super::{BackupContext, RETRY_INTERVAL, Reconcile};
-use crate::build::archiver::{archiver_pod, avoid_lost};
-use crate::build::drill::{drill_attempt, drill_pod};
-use crate::build::reader::reader_pod;
-use crate::build::secrets_hash::{secret_uses, secrets_hash};
 use crate::helper_status;
+use crate::objects::archiver::{archiver_pod, avoid_lost};
+use crate::objects::drill::{drill_attempt, drill_pod};
+use crate::objects::reader::reader_pod;
+use crate::objects::secrets_hash::{secret_uses, secrets_hash};
 use crate::platform::PlatformError;
 use crate::platform::kubernetes::helper_pods::status_address;
 

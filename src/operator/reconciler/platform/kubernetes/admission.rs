@@ -17,7 +17,7 @@ use super::helper_pods::missing_dependency;
 use super::resource_quota::{Replacement, fits_quota_without, shortage};
 use super::volumes::class_of;
 use super::{Found, Kubernetes, failed};
-use crate::build::{self, Values};
+use crate::objects::{self, Values};
 use crate::platform::PlatformError;
 
 impl Kubernetes {
@@ -37,8 +37,8 @@ impl Kubernetes {
         let start_options = new_member_options(&effective, observed);
         let rejection = self.reject_new_members(&effective, &start_options, helper, found).await?;
         let size = bytes(&effective.spec.storage.size).unwrap_or_default();
-        let quota = build::quota_bytes(size, Values::of_new_members(&effective.spec));
-        Ok(Admission { rejection, quota_bytes: Some(quota.unwrap_or(build::SERVER_DEFAULT)) })
+        let quota = objects::quota_bytes(size, Values::of_new_members(&effective.spec));
+        Ok(Admission { rejection, quota_bytes: Some(quota.unwrap_or(objects::SERVER_DEFAULT)) })
     }
 
     async fn reject_new_members(
@@ -48,7 +48,7 @@ impl Kubernetes {
         helper: Option<Pod>,
         found: &Found,
     ) -> Result<Option<String>, PlatformError> {
-        let claim = build::claim(effective, &start_options.member, &start_options.annotations);
+        let claim = objects::claim(effective, &start_options.member, &start_options.annotations);
         let claim = match self.dry_run_create(claim).await? {
             Ok(claim) => claim,
             Err(rejection) => return Ok(Some(rejection)),

@@ -10,7 +10,7 @@ use kube::ResourceExt;
 use kvorum_planner::effective::EffectiveSpec;
 use serde_json::{Value, json};
 
-use crate::build::{ALIAS_LABEL, CLUSTER_LABEL, alias_services};
+use crate::objects::{ALIAS_LABEL, CLUSTER_LABEL, alias_services};
 
 /// A change to one alias.
 #[derive(Clone, Debug, PartialEq)]

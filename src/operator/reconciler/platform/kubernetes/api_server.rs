@@ -28,7 +28,7 @@ use super::node_cache::NodeCache;
 use super::pod_marks::LostAnnotations;
 use super::secret_cache::{SecretCache, SecretCaches};
 use super::watch::watch;
-use crate::build::{CLUSTER_LABEL, FIELD_MANAGER};
+use crate::objects::{CLUSTER_LABEL, FIELD_MANAGER};
 
 /// A client of the API server. Clones share their caches.
 #[derive(Clone)]

@@ -27,7 +27,7 @@ use kvorum_planner::pod_status;
 use super::cache::Freshness;
 use super::perform::is_refusal;
 use super::{Found, Kubernetes, failed};
-use crate::build;
+use crate::objects;
 use crate::platform::{Evicted, PlatformError};
 
 /// The disruption controller forgets an eviction whose Pod is not deleted within this time.
@@ -66,7 +66,7 @@ impl Kubernetes {
         effective: &EffectiveSpec,
     ) -> Result<(), PlatformError> {
         let voters = u32::try_from(disruption.voters.len()).unwrap_or(u32::MAX);
-        let closed = build::budget(effective, voters.max(min_available(live)));
+        let closed = objects::budget(effective, voters.max(min_available(live)));
         let patch = Patch::Apply(&closed);
         match self
             .patch::<PodDisruptionBudget>(&effective.name, &patch, "close the PodDisruptionBudget")

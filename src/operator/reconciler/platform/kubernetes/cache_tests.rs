@@ -8,7 +8,7 @@ use kube::ResourceExt;
 
 use super::cache::Freshness::{Listed, Watched};
 use super::cache::{Cache, Scope};
-use crate::build::CLUSTER_LABEL;
+use crate::objects::CLUSTER_LABEL;
 
 const DB: Scope<'_> = Scope { namespace: "prod", cluster: "db" };
 const MQ: Scope<'_> = Scope { namespace: "prod", cluster: "mq" };

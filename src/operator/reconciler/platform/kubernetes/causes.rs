@@ -4,7 +4,7 @@ use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kvorum_planner::pod_status::scheduler_message;
 
 use super::volumes::{self, Classes};
-use crate::build::MEMBER;
+use crate::objects::MEMBER;
 
 /// Explains a Pod that has no node. A PVC may be unbound merely because it waits for its Pod, so it is blamed
 /// only if the scheduler names volumes or is still waiting for the provisioner.

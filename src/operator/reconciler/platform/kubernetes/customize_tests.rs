@@ -9,8 +9,8 @@ use serde_json::{Value, from_value, json};
 
 use super::tests::{effective, member, settled};
 use super::{Found, drift, observe};
-use crate::build::metadata::{Eviction, patch, update_claim, update_pod};
-use crate::build::{self, SETTINGS};
+use crate::objects::metadata::{Eviction, patch, update_claim, update_pod};
+use crate::objects::{self, SETTINGS};
 
 const SAFE_TO_EVICT: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
 
@@ -81,13 +81,13 @@ fn autoscalers_keep_the_node_of_a_local_volume_and_wait_while_a_voter_is_down() 
 #[test]
 fn pvc_annotations_never_replace_the_identity_or_the_prune_protection() {
     let mut claim = settled().0.claims[&member(0)].clone();
-    let identity = build::parse_annotations(claim.annotations());
+    let identity = objects::parse_annotations(claim.annotations());
     let annotations =
         json!({ "kvorum.dev/retired": "true", "argocd.argoproj.io/sync-options": "Replace=false" });
     for (spec, is_set) in [(json!({ "storage": { "annotations": annotations } }), true), (json!({}), false)] {
         update_claim(&mut claim.metadata, &with_spec(spec).spec);
-        assert_eq!(build::parse_annotations(claim.annotations()), identity);
-        assert!(build::prune_protection(claim.annotations()).is_empty());
+        assert_eq!(objects::parse_annotations(claim.annotations()), identity);
+        assert!(objects::prune_protection(claim.annotations()).is_empty());
         assert_eq!(claim.annotations()["argocd.argoproj.io/sync-options"].contains("Replace"), is_set);
     }
 }
@@ -116,7 +116,7 @@ fn the_label_of_a_pvc_follows_deletion_protection_unless_a_user_has_set_it_to_fa
 fn removing_a_service_setting_is_drift() {
     let mut found = settled().0;
     let custom = with_spec(json!({ "service": { "labels": { "a": "1", "b": "2" } } }));
-    found.services.insert("db-client".to_owned(), build::client_service(&custom));
+    found.services.insert("db-client".to_owned(), objects::client_service(&custom));
     assert_eq!(drifts(&found, &custom), [""; 0]);
     for spec in [json!({ "service": { "labels": { "a": "1" } } }), json!({})] {
         assert_eq!(drifts(&found, &with_spec(spec)), ["Service db-client"]);
@@ -129,7 +129,7 @@ fn the_clients_of_a_cluster_with_tenants_cannot_reach_the_metrics_port() {
         "networkPolicy": { "clients": [{ "podSelector": {} }] },
         "auth": {}, "autoCompaction": { "retention": "5m" }, "tenants": {},
     }));
-    let policies = build::network_policies(&shared, "system");
+    let policies = objects::network_policies(&shared, "system");
     assert_eq!(json!(policies[0].spec)["ingress"][2]["ports"], json!([{ "port": 2379, "protocol": "TCP" }]));
 }
 
@@ -139,7 +139,7 @@ fn policies_admit_only_the_listed_sources() {
         "networkPolicy": { "metrics": [{ "namespaceSelector": { "matchLabels": {} } }] },
         "bootstrap": { "discovery": { "service": {} } },
     }));
-    let policies = build::network_policies(&custom, "system");
+    let policies = objects::network_policies(&custom, "system");
     let members = json!({ "podSelector": { "matchLabels": { "kvorum.dev/cluster": "db" } } });
     let helpers = json!({ "podSelector": { "matchLabels": { "kvorum.dev/helper-for": "db" } } });
     let operator = json!({
@@ -176,7 +176,7 @@ fn policies_admit_only_the_listed_sources() {
 fn an_empty_security_context_leaves_the_ids_to_the_platform() {
     let settings = from_value(json!({ "securityContext": {} })).unwrap();
     assert_eq!(
-        json!(build::pod_security_context(&settings)),
+        json!(objects::pod_security_context(&settings)),
         json!({ "runAsNonRoot": true, "fsGroupChangePolicy": "OnRootMismatch", "seccompProfile": { "type": "RuntimeDefault" } })
     );
 }

@@ -20,8 +20,8 @@ use super::budget::next_min_available;
 use super::observe::belongs_to;
 use super::volumes::{expansion_name, needs_expansion};
 use super::{Found, network_policy};
-use crate::build::metadata::{Eviction, patch, update_claim, update_pod};
-use crate::build::{
+use crate::objects::metadata::{Eviction, patch, update_claim, update_pod};
+use crate::objects::{
     FINALIZER, LEARNER, LEAVING, ROLE_LABEL, SETTINGS, VOTER, budget, client_service, headless_service,
     left_service_at, parse_annotations, prune_protection,
 };

@@ -12,7 +12,7 @@ use super::Found;
 use super::drift::Drift;
 use super::rewrites::{is_watched, optional};
 use super::volumes::expansion_name;
-use crate::build::{
+use crate::objects::{
     LEAVING, LEFT_SERVICE_AT, ROLE_LABEL, alias_services, every_annotation_of, parse_annotations,
 };
 

@@ -13,7 +13,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::Found;
-use crate::build::client_name;
+use crate::objects::client_name;
 
 /// Time for kube-proxy to route to a newly ready Pod. After that the route is assumed to exist, because the
 /// operator itself may have no access to Service addresses.

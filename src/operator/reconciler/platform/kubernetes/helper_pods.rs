@@ -9,7 +9,7 @@ use kvorum_planner::pod_status;
 
 use super::api_server::ApiServer;
 use super::error::failed;
-use crate::build::helper::STATUS_PORT;
+use crate::objects::helper::STATUS_PORT;
 use crate::platform::PlatformError;
 
 /// Returns the first Secret, key or PVC that the Pod needs but that does not exist. `field` is the path of the spec

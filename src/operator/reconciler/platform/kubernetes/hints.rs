@@ -20,8 +20,8 @@ use super::observe::belongs_to;
 use super::perform::is_refusal;
 use super::rewrites::{Written, optional};
 use super::{Found, Kubernetes, failed};
-use crate::build::addressing;
-use crate::build::hints::{PEER_HINTS, has_hints_volume};
+use crate::objects::addressing;
+use crate::objects::hints::{PEER_HINTS, has_hints_volume};
 use crate::platform::PlatformError;
 
 /// The plan's step waits for the patches, so a webhook that hangs must not hold them for long.

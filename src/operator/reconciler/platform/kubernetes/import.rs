@@ -17,9 +17,9 @@ use kvorum_planner::pod_status;
 use super::api_server::post_params;
 use super::helper_pods::{missing_dependency, status_address};
 use super::{Found, Kubernetes, failed};
-use crate::build::access::{Access, variable};
-use crate::build::import::{JOB_KEY, accept_variable, import_pod, migration_access};
-use crate::build::store::restore_access;
+use crate::objects::access::{Access, variable};
+use crate::objects::import::{JOB_KEY, accept_variable, import_pod, migration_access};
+use crate::objects::store::restore_access;
 use crate::platform::{PlatformError, chain};
 
 /// The field that configures the Pods.

@@ -37,7 +37,7 @@ use super::observe::belongs_to;
 use super::perform::is_refusal;
 use super::rewrites::{Written, optional};
 use super::{Found, Kubernetes, Object, failed};
-use crate::build::{ALIAS_LABEL, CLUSTER_LABEL, FIELD_MANAGER, labels};
+use crate::objects::{ALIAS_LABEL, CLUSTER_LABEL, FIELD_MANAGER, labels};
 use crate::platform::{PlatformError, chain};
 
 const SERVICE_NAME: &str = "kubernetes.io/service-name";
@@ -343,7 +343,7 @@ mod tests {
 
     use super::super::tests::{effective, member, settled};
     use super::*;
-    use crate::build::alias_services;
+    use crate::objects::alias_services;
 
     struct Fixture {
         found: Found,

@@ -76,7 +76,7 @@ pub(crate) use self::secret_cache::SecretCache;
 pub use self::server_clock::ServerClock;
 pub(crate) use self::watch::watch;
 use super::{Platform, PlatformError, Report, Secret, SecretData};
-use crate::build::Image;
+use crate::objects::Image;
 use kvorum_api::{ImportFailure, KvorumCluster, KvorumClusterStatus};
 
 #[cfg(test)]
@@ -214,7 +214,7 @@ fn running_default_image(pods: &BTreeMap<MemberName, Pod>) -> Option<String> {
         .as_ref()?
         .containers
         .iter()
-        .find(|container| container.name == crate::build::MEMBER)?
+        .find(|container| container.name == crate::objects::MEMBER)?
         .image
         .clone()
 }

@@ -12,7 +12,7 @@ use kvorum_planner::names::discovery_name;
 use super::cache::Freshness;
 use super::drift::Drift;
 use super::{Kubernetes, Object, failed};
-use crate::build::{headless_name, network_policies};
+use crate::objects::{headless_name, network_policies};
 use crate::platform::chain;
 
 impl Object for NetworkPolicy {}

@@ -8,7 +8,7 @@ use kvorum_planner::observed::{MemberPod, PodState};
 use kvorum_planner::pod_status;
 
 use super::{observe, volumes};
-use crate::build::{ROLE_LABEL, parse_annotations};
+use crate::objects::{ROLE_LABEL, parse_annotations};
 
 /// Ignores the progress of a starting Pod, because the operator polls while it waits for one.
 pub fn of_pod(pod: &Pod) -> impl PartialEq + Send + use<> {

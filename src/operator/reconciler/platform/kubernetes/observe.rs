@@ -17,7 +17,7 @@ use kvorum_planner::validate::bytes;
 
 use super::volumes::OfflineResize;
 use super::{Found, causes, orphan, sidecars, volumes};
-use crate::build::{
+use crate::objects::{
     CLUSTER_LABEL, DISCOVERY, HOLDS, MEMBER, REQUESTED_CLASS, SETTINGS, addressing, left_service_at,
     parse_annotations,
 };
@@ -113,7 +113,7 @@ fn volume(found: &Found, name: &MemberName, claim: &PersistentVolumeClaim) -> Re
             capacity_bytes: volumes::capacity(claim).map(|size| size as u64),
             shrunk_to_bytes: claim
                 .annotations()
-                .get(crate::build::SHRUNK_TO)
+                .get(crate::objects::SHRUNK_TO)
                 .and_then(|size| Some(bytes(size)? as u64)),
         }),
         annotations,

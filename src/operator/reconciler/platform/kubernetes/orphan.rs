@@ -8,7 +8,7 @@ use kube::{Resource, ResourceExt};
 use kvorum_api::KvorumCluster;
 
 use super::{Found, Kubernetes, failed};
-use crate::build::{client_name, headless_name};
+use crate::objects::{client_name, headless_name};
 use crate::platform::PlatformError;
 
 const ORPHAN_FINALIZER: &str = "orphan";

@@ -24,8 +24,8 @@ use super::refusals::Refusals;
 use super::rewrites::Written;
 use super::volumes::{size, was_bound};
 use super::{Found, Kubernetes, Object, Refused, failed};
-use crate::build::metadata::{Eviction, update_pod};
-use crate::build::{
+use crate::objects::metadata::{Eviction, update_pod};
+use crate::objects::{
     self, CLUSTER_LABEL, FINALIZER, LEAVING, LEFT_SERVICE_AT, ROLE_LABEL, every_annotation_of,
 };
 use crate::platform::PlatformError;
@@ -157,7 +157,7 @@ impl Kubernetes {
     /// Services, and a joining member cannot find its peers without the headless Service.
     fn refusals_of(&self, found: &Found, drift: &Drift, is_bootstrap: bool) -> Option<&Refusals> {
         let exists = |service: &Service| found.services.contains_key(&service.name_any());
-        let is_headless = |service: &Service| service.name_any() == build::headless_name(&self.name);
+        let is_headless = |service: &Service| service.name_any() == objects::headless_name(&self.name);
         match drift {
             Drift::Size { .. } => Some(&self.refused_sizes),
             Drift::Alias(_) | Drift::Budget(_) | Drift::PruneProtection { .. } => Some(&self.refused_objects),
@@ -237,14 +237,14 @@ impl Kubernetes {
             }
             Drift::PruneProtection { member } => {
                 let Some(claim) = found.claims.get(member) else { return Ok(None) };
-                let annotations = build::prune_protection(claim.annotations());
+                let annotations = objects::prune_protection(claim.annotations());
                 let patch = json!({ "metadata": { "uid": claim.uid(), "annotations": annotations } });
                 self.patch::<PersistentVolumeClaim>(&claim.name_any(), &Patch::Merge(&patch), doing).await
             }
             Drift::Size { member, size } => {
                 let Some(claim) = found.claims.get(member) else { return Ok(None) };
                 let patch = json!({
-                    "metadata": { "uid": claim.uid(), "annotations": { build::SHRUNK_TO: null } },
+                    "metadata": { "uid": claim.uid(), "annotations": { objects::SHRUNK_TO: null } },
                     "spec": { "resources": { "requests": { "storage": size } } },
                 });
                 self.patch::<PersistentVolumeClaim>(&claim.name_any(), &Patch::Merge(&patch), doing).await
@@ -264,7 +264,7 @@ impl Kubernetes {
             Some(_) if start_options.annotations_to_write().is_none() => {}
             Some(_) => self.annotate(found, member, &start_options.annotations).await?,
             None => {
-                let claim = build::claim(effective, member, &start_options.annotations);
+                let claim = objects::claim(effective, member, &start_options.annotations);
                 let is_owned = |live: &PersistentVolumeClaim| live.annotations() == claim.annotations();
                 if let Some(created) = self.create(&claim, format!("PVC {member}"), is_owned).await? {
                     // An admission policy may have rewritten the annotations.
@@ -300,10 +300,11 @@ impl Kubernetes {
             bytes(&effective.spec.storage.size).zip(new_size).map(|(desired, new)| desired.max(new));
         let capacity = found.claims.get(&start_options.member).and_then(size).or(new_size);
         let volume_bytes =
-            capacity.map(|capacity| build::usable_bytes(capacity, requested.unwrap_or(capacity)));
-        let values = build::Values::of(&found.cluster);
-        let quota = effective.default_quota(volume_bytes.and_then(|bytes| build::quota_bytes(bytes, values)));
-        let mut pod = build::pod_with_quota(effective, start_options, &self.image_of(found), quota);
+            capacity.map(|capacity| objects::usable_bytes(capacity, requested.unwrap_or(capacity)));
+        let values = objects::Values::of(&found.cluster);
+        let quota =
+            effective.default_quota(volume_bytes.and_then(|bytes| objects::quota_bytes(bytes, values)));
+        let mut pod = objects::pod_with_quota(effective, start_options, &self.image_of(found), quota);
         let eviction =
             Eviction { loses_volume: found.local_volumes.contains(&start_options.member), is_denied: false };
         update_pod(&mut pod.metadata, &effective.spec, eviction);
@@ -321,11 +322,11 @@ impl Kubernetes {
         token: &str,
         size: usize,
     ) -> Result<(), PlatformError> {
-        let service = build::discovery_service(effective);
+        let service = objects::discovery_service(effective);
         let doing = "create the discovery Service".to_owned();
         let exists = found.services.contains_key(&service.name_any());
         self.apply_owned(&service, exists, doing).await?;
-        let pod = build::discovery_pod(effective, token, size, &self.image_of(found));
+        let pod = objects::discovery_pod(effective, token, size, &self.image_of(found));
         self.create_pod(&pod, effective).await
     }
 
@@ -378,7 +379,7 @@ impl Kubernetes {
             "annotations": every_annotation_of(annotations),
         } });
         if !claim.labels().contains_key(CLUSTER_LABEL) {
-            patch["metadata"]["labels"] = json!(build::claim_labels(&self.name, member));
+            patch["metadata"]["labels"] = json!(objects::claim_labels(&self.name, member));
         }
         let doing = format!("annotate PVC {member}");
         let written =
@@ -539,7 +540,7 @@ impl Kubernetes {
         doing: String,
     ) -> Result<Written, PlatformError> {
         let name = pod.name_any();
-        let owner = build::owner(&self.name, &found.cluster.uid().unwrap_or_default());
+        let owner = objects::owner(&self.name, &found.cluster.uid().unwrap_or_default());
         let mut metadata = json!({
             "name": name,
             "uid": pod.uid(),

@@ -9,7 +9,7 @@ use kvorum_api::{PodSettings, REPLICAS_MAX};
 use kvorum_planner::observed::{Nodes, Observed};
 
 use super::nodes::tolerates;
-use crate::build::ZONE;
+use crate::objects::ZONE;
 
 /// A node that has just returned may fail again.
 const READY_MIN: SignedDuration = SignedDuration::from_secs(30);

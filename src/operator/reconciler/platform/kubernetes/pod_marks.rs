@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use super::cache::Scope;
 use super::rewrites::Written;
 use super::{ApiServer, kube_event};
-use crate::build::{CLUSTER_LABEL, FIELD_MANAGER};
+use crate::objects::{CLUSTER_LABEL, FIELD_MANAGER};
 use crate::platform::Event;
 
 const PREFIX: &str = "kvorum.dev/";

@@ -17,7 +17,7 @@ use kvorum_planner::validate::bytes;
 use super::cache::Freshness;
 use super::drift_writes::size_write;
 use super::{Found, Kubernetes, Object, failed, volumes};
-use crate::build;
+use crate::objects;
 use crate::platform::PlatformError;
 
 /// The annotation with the leader election Lease, as `NAMESPACE/NAME`, of the operator that manages a resource.
@@ -54,7 +54,7 @@ impl Kubernetes {
         let capacity = in_use.values().filter_map(|claim| volumes::size(claim)).fold(requested, f64::min);
         let declared_storage = bytes(&cluster.spec.storage.size).map(|size| DeclaredStorage {
             size_bytes: size as u64,
-            default_quota_bytes: build::default_quota_bytes(size, build::Values::of(&cluster)),
+            default_quota_bytes: objects::default_quota_bytes(size, objects::Values::of(&cluster)),
         });
         space::apply(&mut cluster.spec.storage, cluster.status.as_ref(), requested, capacity);
         let topology = self.read_volume_nodes(&cluster, &pods, &in_use).await?;
@@ -124,7 +124,7 @@ impl Kubernetes {
         labeled: &BTreeMap<MemberName, PersistentVolumeClaim>,
     ) -> Result<BTreeMap<MemberName, PersistentVolumeClaim>, PlatformError> {
         let mut parsed =
-            labeled.values().filter_map(|claim| build::parse_annotations(claim.annotations()).ok()?);
+            labeled.values().filter_map(|claim| objects::parse_annotations(claim.annotations()).ok()?);
         if parsed.any(|annotations| Some(&annotations.owner) == cluster.metadata.uid.as_ref()) {
             return Ok(BTreeMap::new());
         }

@@ -7,7 +7,7 @@ use kube::ResourceExt;
 use kvorum_planner::pod_status;
 
 use super::volumes::{class_of, requested};
-use crate::build::helper::parse_millis;
+use crate::objects::helper::parse_millis;
 
 /// What a restore in place creates and deletes.
 pub(super) struct Replacement<'a> {

@@ -17,7 +17,7 @@ use serde_json::json;
 
 use super::rewrites::{Written, optional};
 use super::{Found, Kubernetes, failed};
-use crate::build::hints::has_hints_volume;
+use crate::objects::hints::has_hints_volume;
 use crate::platform::chain;
 
 /// The annotation with the time of the last request.

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::tests::{effective, member, settled};
 use super::*;
-use crate::build::{ROLE_LABEL, SETTINGS};
+use crate::objects::{ROLE_LABEL, SETTINGS};
 use crate::platform::chain;
 
 type Policy = fn(&mut Value);

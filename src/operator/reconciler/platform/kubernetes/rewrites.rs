@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::Kubernetes;
 use super::drift::contains;
-use crate::build::CLUSTER_LABEL;
+use crate::objects::CLUSTER_LABEL;
 use crate::platform::PlatformError;
 
 /// An addition to one of these changes which Pods are selected, what is admitted, or what a Secret holds.

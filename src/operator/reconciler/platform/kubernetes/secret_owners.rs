@@ -25,7 +25,7 @@ use serde_json::json;
 use super::api_server::post_params;
 use super::rewrites::{Written, optional};
 use super::{Found, Kubernetes, failed};
-use crate::build;
+use crate::objects;
 use crate::platform::{PlatformError, chain};
 
 /// The names of a cluster's generated Secrets. They are remembered, so that a steady cluster causes no requests.
@@ -127,7 +127,7 @@ fn desired_metadata<'a>(
     // A foreground or orphaning deletion removes its own reference, and waits until that is gone.
     let is_staying = |metadata: &ObjectMeta| metadata.deletion_timestamp.is_none();
     if is_staying(&cluster.metadata) {
-        set_controller(&mut desired, build::owner(&cluster.name_any(), &cluster.uid().unwrap_or_default()));
+        set_controller(&mut desired, objects::owner(&cluster.name_any(), &cluster.uid().unwrap_or_default()));
     }
     // A PVC without the label only has a member's name. It is labeled when the cluster adopts it.
     let claims =
@@ -177,8 +177,8 @@ mod tests {
     }
 
     fn secret_owned_by(resource: Option<&str>) -> ObjectMeta {
-        let owner_references = resource.map(|uid| vec![build::owner("db", uid)]);
-        ObjectMeta { labels: Some(build::labels("db")), owner_references, ..ObjectMeta::default() }
+        let owner_references = resource.map(|uid| vec![objects::owner("db", uid)]);
+        ObjectMeta { labels: Some(objects::labels("db")), owner_references, ..ObjectMeta::default() }
     }
 
     fn sync(live: &ObjectMeta, found: &Found) -> ObjectMeta {
@@ -211,7 +211,7 @@ mod tests {
     #[test]
     fn an_adoption_keeps_the_pvcs_as_owners() {
         let mut secret = sync(&secret_owned_by(None), &cluster());
-        set_controller(&mut secret, build::owner("db", "newer"));
+        set_controller(&mut secret, objects::owner("db", "newer"));
         assert_eq!(owners(&secret), ["newer", "db-0", "db-1", "db-2"]);
     }
 

@@ -20,7 +20,7 @@ use super::rewrites::{Written, optional};
 use super::secret_cache::SecretCache;
 use super::secret_owners::{has_owner, set_controller};
 use super::{Kubernetes, failed};
-use crate::build::{self, CLUSTER_LABEL};
+use crate::objects::{self, CLUSTER_LABEL};
 use crate::platform::secret::check_name;
 use crate::platform::{PlatformError, Secret, SecretData};
 
@@ -135,18 +135,18 @@ impl Kubernetes {
     /// Goes by labels, because orphaning and restoring from a backup remove owner references. The owner counts
     /// too, because an admission policy may set the label `managed-by`.
     pub(super) fn manages(&self, object: &impl ResourceExt) -> bool {
-        let expected = build::labels(&self.name);
+        let expected = objects::labels(&self.name);
         let has = |label: &str| object.labels().get(label) == expected.get(label);
         let mut owners = object.owner_references().iter();
-        let is_owned = owners.any(|owner| *owner == build::owner(&self.name, &owner.uid));
+        let is_owned = owners.any(|owner| *owner == objects::owner(&self.name, &owner.uid));
         has(CLUSTER_LABEL) && (has("app.kubernetes.io/managed-by") || is_owned)
     }
 
     pub(super) fn owned_metadata(&self, owner: &Identity, name: &str) -> ObjectMeta {
         ObjectMeta {
             name: Some(name.to_owned()),
-            labels: Some(build::labels(&self.name)),
-            owner_references: Some(vec![build::owner(&owner.name, &owner.uid)]),
+            labels: Some(objects::labels(&self.name)),
+            owner_references: Some(vec![objects::owner(&owner.name, &owner.uid)]),
             ..ObjectMeta::default()
         }
     }
@@ -161,7 +161,7 @@ impl Kubernetes {
             return Ok(false);
         }
         self.check_is_live(Some(owner.uid.clone())).await?;
-        set_controller(object.meta_mut(), build::owner(&owner.name, &owner.uid));
+        set_controller(object.meta_mut(), objects::owner(&owner.name, &owner.uid));
         Ok(true)
     }
 

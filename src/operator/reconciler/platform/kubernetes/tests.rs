@@ -11,7 +11,7 @@ use kvorum_planner::settings::Settings;
 use kvorum_planner::step::{InitialClusterState, PeerDiscovery, StartOptions};
 
 use super::*;
-use crate::build;
+use crate::objects;
 
 const UID: &str = "0f8c";
 
@@ -70,15 +70,15 @@ fn pod(ordinal: u32) -> Pod {
         annotations: annotations(),
     };
     let image = Image { name: "kvorum:1".into(), pull_policy: "Never".into() };
-    build::pod(&effective, &start_options, &image, None)
+    objects::pod(&effective, &start_options, &image, None)
 }
 
 /// Returns a cluster of two voters and a learner, without any drift.
 pub(super) fn settled() -> (Found, OwnedResources) {
     let effective = effective();
-    let claim = |ordinal| (member(ordinal), build::claim(&effective, &member(ordinal), &annotations()));
-    let services = [build::headless_service(&effective), build::client_service(&effective)];
-    let budget = build::budget(&effective, 1);
+    let claim = |ordinal| (member(ordinal), objects::claim(&effective, &member(ordinal), &annotations()));
+    let services = [objects::headless_service(&effective), objects::client_service(&effective)];
+    let budget = objects::budget(&effective, 1);
     let mut cluster = KvorumCluster::new("db", KvorumClusterSpec::default());
     cluster.metadata.uid = Some(UID.into());
     let found = Found {
@@ -137,7 +137,9 @@ fn each_difference_is_named() {
     type Change = fn(&mut Found, &mut OwnedResources);
     let cases: [(&str, Change); 8] = [
         ("the finalizer", |_, wanted| wanted.finalizer = true),
-        ("the finalizer", |found, _| found.cluster.metadata.finalizers = Some(vec![build::FINALIZER.into()])),
+        ("the finalizer", |found, _| {
+            found.cluster.metadata.finalizers = Some(vec![objects::FINALIZER.into()])
+        }),
         ("Service db-members", |found, _| drop(found.services.remove("db-members"))),
         ("PodDisruptionBudget db", |_, wanted| wanted.min_available = 2),
         ("role label of Pod db-2 to voter", |_, wanted| {
@@ -404,9 +406,9 @@ fn a_leaving_voter_is_drift_until_its_pod_has_a_timestamp() {
         drifts(|found, wanted| {
             wanted.leaving.insert(member(1));
             let metadata = &mut found.pods.get_mut(&member(1)).unwrap().metadata;
-            metadata.labels.as_mut().unwrap().insert(build::ROLE_LABEL.into(), build::LEAVING.into());
+            metadata.labels.as_mut().unwrap().insert(objects::ROLE_LABEL.into(), objects::LEAVING.into());
             let annotations = metadata.annotations.as_mut().unwrap();
-            annotations.extend(since.map(|since| (build::LEFT_SERVICE_AT.to_owned(), since.to_owned())));
+            annotations.extend(since.map(|since| (objects::LEFT_SERVICE_AT.to_owned(), since.to_owned())));
         })
     };
     assert_eq!(relabel(Some("2026-11-22T21:00:00Z")), [""; 0]);

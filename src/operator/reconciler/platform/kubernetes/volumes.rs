@@ -12,7 +12,7 @@ use kvorum_planner::names::{CLUSTER_LABEL, MemberName, PREDECESSOR_CLAIM, RELEAS
 use kvorum_planner::observed::Growth;
 use kvorum_planner::validate::bytes;
 
-use crate::build::{is_quota_outdated, parse_annotations};
+use crate::objects::{is_quota_outdated, parse_annotations};
 
 /// The PVC conditions that report a failed expansion.
 const RESIZE_FAILED: &[&str] = &["ControllerResizeError", "NodeResizeError"];

@@ -19,9 +19,9 @@ use tokio::process::Command;
 
 use super::process::StartedWith;
 use super::{Local, folder};
-use crate::build::access::Access;
-use crate::build::import::{accept_variable, migration_access, target_access};
-use crate::build::store::{identity_access, restore_access};
+use crate::objects::access::Access;
+use crate::objects::import::{accept_variable, migration_access, target_access};
+use crate::objects::store::{identity_access, restore_access};
 
 const RECORD_FILE: &str = "job.json";
 const RESULT_FILE: &str = "result.json";

@@ -40,7 +40,7 @@ use self::folder::Folder;
 use self::process::{Processes, StartedWith};
 use self::secrets::SecretDirectory;
 use super::{Event, Platform, PlatformError, Report, Secret, SecretData};
-use crate::build::import::{forwarding_access, server_variable};
+use crate::objects::import::{forwarding_access, server_variable};
 
 pub(crate) use folder::FIRST_BASE_PORT;
 pub(crate) use run::run_from_port;

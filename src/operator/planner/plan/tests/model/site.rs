@@ -111,6 +111,10 @@ impl World {
         let Some(site) = &self.site else { return };
         let nodes = site.nodes.iter().map(|node| (*node).to_owned());
         observed.nodes = nodes.clone().map(|node| (node, Node::Usable)).collect();
+        for (name, _) in self.nodes.iter().filter(|(_, state)| **state == Node::OutOfService) {
+            let node = self.volumes.get(name).and_then(|volume| volume.node);
+            observed.nodes.extend(node.map(|node| (node.to_owned(), Node::OutOfService)));
+        }
         observed.topology = Topology::Known(Nodes {
             zones: nodes.clone().map(|node| (node.clone(), zone(&node).to_owned())).collect(),
             suitable: nodes.filter(|node| !site.down.contains(node.as_str())).collect(),

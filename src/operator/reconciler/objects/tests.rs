@@ -235,7 +235,7 @@ fn strict_peer_urls_are_set_unless_the_user_chooses_the_urls_or_the_mode() {
 
 #[test]
 fn names_shared_with_the_plugin_keep_their_paths_and_values() {
-    use crate::build::{MEMBER, MEMBER_LABEL, METRICS_PORT, helper::HELPER_LABEL};
+    use crate::objects::{MEMBER, MEMBER_LABEL, METRICS_PORT, helper::HELPER_LABEL};
     assert_eq!((METRICS_PORT, MEMBER), (2381, "member"));
     assert_eq!((MEMBER_LABEL, HELPER_LABEL), ("kvorum.dev/member", "kvorum.dev/helper-for"));
 }
