@@ -13,7 +13,7 @@ spec:
         (c.type == 'DataImported' && c.status == 'False' && c.reason in ['AwaitingPromotion', 'Forwarding', 'PromotionRefused',
         'ExistingDataKept', 'NewerBackupExists', 'SourceCorrupt', 'SourceInvalid', 'TargetInGap', 'AmbiguousHistory', 'RiskNotAccepted']) ||
         (c.type == 'Ready' && c.reason == 'AwaitingConfirmation') ||
-        (c.type == 'Degraded' && c.reason in ['DataLost', 'CopiedVolumes', 'Abandoned', 'PredecessorHasData',
+        (c.type == 'Degraded' && c.reason in ['DataLost', 'CopiedVolumes', 'Abandoned', 'ProtectionOmitted',
         'CutOverBeforePromotion', 'StandbyAbandoned'])))
       current: >-
         has(status.phase) && has(status.conditions) &&

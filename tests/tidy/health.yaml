@@ -96,13 +96,12 @@ KvorumCluster:
   - status: phase=Refused Ready=False/* Degraded=True/*
     each: >-
       InvalidSpec ForeignDisks ProtectionOmitted DiscoveryTokenUnknown DiscoveryTokenUsed DiscoverySizeWrong DiscoveryAway
-      RecordsIncomplete DuplicateName FoundingDiskLost FoundingRefused BackupsExist RestorePointDiffers
+      RecordsIncomplete DuplicateName FoundingDiskLost FoundingRefused BackupsExist RestorePointDiffers PredecessorHasData
     ends: edit
     health: Degraded Failed
   - {status: phase=Forming Ready=False/* Degraded=True/*, each: StoreUnreadable, ends: repair, health: Degraded InProgress}
-  - {status: phase=Forming Ready=False/* Degraded=True/*, each: PredecessorHasData, ends: edit, health: Degraded Failed}
   - {status: phase=Migrating Ready=False/* Degraded=True/*, each: CutOverBeforePromotion, ends: edit, health: Degraded Failed}
-  - {status: phase=Degraded Ready=False/* Degraded=True/*, each: StandbyAbandoned, ends: edit, health: Degraded Failed}
+  - {status: phase=Degraded Ready=False/* Degraded=True/*, each: StandbyAbandoned ProtectionOmitted, ends: edit, health: Degraded Failed}
 
   # A restore.
   - status: phase=Restoring Ready=False/*@old Progressing=True/*@old DataImported=False/*@old
