@@ -6,6 +6,5 @@ metadata:
 spec:
   autoCompaction:
     retention: 8h
-  # With auth and no tls section, only the members would use TLS.
   tls: {}
   auth: {}

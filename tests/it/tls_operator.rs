@@ -195,18 +195,19 @@ fn a_new_cluster_serves_only_clients_with_a_certificate() {
 }
 
 #[test]
-fn a_new_cluster_with_auth_uses_tls_only_between_members() {
+fn a_new_cluster_with_auth_refuses_plain_http() {
     kvorum_test(LIMIT, async |ctx| {
-        let mut local = start_with_defaults(ctx, "{replicas: 2, auth: {}}").await;
-        assert!(local.status().unwrap().endpoints.iter().all(|url| url.starts_with("http:")));
-        assert!(local.client(&[0]).value("key".into()).await.is_err(), "an anonymous client is refused");
+        let mut local = start_with_defaults(ctx, "{replicas: 1, auth: {}}").await;
+        let status = local.ready().await;
+        assert_eq!(status.default_tls, Some(DefaultTls::Mutual));
+        assert!(status.endpoints.iter().all(|url| url.starts_with("https:")), "{:?}", status.endpoints);
+        let error = local.client(&[0]).value("key".into()).await.unwrap_err();
+        assert!(!error.to_string().contains("user name is empty"), "plaintext reaches the server: {error}");
 
-        local.apply("{replicas: 2, disable: [auth]}", 2).await;
-        let anonymous = local.client(&[0]);
-        assert_eq!(anonymous.value("key".into()).await.unwrap(), None);
-        assert_peer_scheme(&anonymous, "https:").await;
-        let members = anonymous.members(Consistency::Linearizable).await.unwrap().members;
-        assert!(members.iter().all(|member| member.client_ur_ls[0].starts_with("http:")), "{members:?}");
+        local.apply("{replicas: 1, disable: [auth]}", 1).await;
+        assert_eq!(client(&local).value("key".into()).await.unwrap(), None);
+        assert_peer_scheme(&client(&local), "https:").await;
+        assert!(local.client(&[0]).status().await.is_err(), "plaintext is refused");
         local.stop().await;
     });
 }

@@ -74,7 +74,7 @@ pub(crate) fn first_use(bench: &'static Bench) -> Result<()> {
     let binding = bench.api.get("secrets", &text(&cluster.get()?["status"]["binding"]["name"]))?;
     let [kind, endpoints, user, password] =
         ["type", "endpoints", "username", "password"].map(|key| value(&binding, key));
-    let expected = format!("http://password-client.{NAMESPACE}.svc:2379");
+    let expected = format!("https://password-client.{NAMESPACE}.svc:2379");
     ensure!(kind == "etcd" && endpoints == expected && user == "app", "{kind} {endpoints} {user}");
     exec(&cluster, &format!("etcdctl --user={user}:{password} put /app/key value"))?;
     exec(&cluster, &format!("etcdctl --user={user}:{password} --endpoints={endpoints} get /app/key"))?;

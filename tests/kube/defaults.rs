@@ -23,6 +23,7 @@ pub(crate) fn closed_until_disabled(bench: &'static Bench) -> Result<()> {
     bench.apply(VOLUME)?;
     without_sections(bench)?;
     with_auth(bench)?;
+    with_auth_from_subchart(bench)?;
     with_tls(bench)?;
     bench.kubectl(&["delete", "pvc/defaults", "--timeout=2m"]).map(drop)
 }
@@ -48,8 +49,24 @@ fn without_sections(bench: &'static Bench) -> Result<()> {
 }
 
 fn with_auth(bench: &'static Bench) -> Result<()> {
+    let db = Cluster::create_exact(bench, "login", "{replicas: 1, auth: {}}")?;
+    db.wait_ready(1)?;
+    db.check_default_tls("Mutual")?;
+    let root = root_login(&db)?;
+    db.etcdctl_as_advertised(&[&root, "--dial-timeout=20s", "put", "key", "saved"])?;
+    let read = db.etcdctl(&[&root, "get", "key"]);
+    ensure!(read.is_err(), "a client with the password reads over http: {read:?}");
+    db.delete()
+}
+
+/// The subchart's clients use http. The volume records that, so later resources need no annotation.
+fn with_auth_from_subchart(bench: &'static Bench) -> Result<()> {
     const SPEC: &str = "{replicas: 1, auth: {}}";
-    let db = Cluster::create_exact(bench, "password", SPEC)?;
+    let db = Cluster { bench, name: "password" };
+    bench.apply(&format!(
+        "{{apiVersion: kvorum.dev/v1alpha1, kind: KvorumCluster, \
+         metadata: {{name: password, annotations: {{kvorum.dev/chart: kvorum-etcd}}}}, spec: {SPEC}}}"
+    ))?;
     db.wait_ready(1)?;
     let root = root_login(&db)?;
     db.etcdctl(&[&root, "put", "key", "saved"])?;

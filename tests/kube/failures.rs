@@ -47,6 +47,7 @@ fn replaced(stage: &Stage, name: &str) -> Result<()> {
 
 /// The member of a drained node moves to another node; the disk that stays behind is listed.
 pub(crate) fn drain_migrate(stage: &Stage) -> Result<()> {
+    disable_rebalancing(stage)?;
     let (name, node) = member_alone(stage, |_| true)?;
     stage.patch(r#"{"spec": {"replacement": {"onDrain": "Migrate"}}}"#)?;
     stage.bench.kubectl(&["cordon", &node])?;
@@ -83,6 +84,7 @@ pub(crate) fn node_out_of_service(stage: &Stage) -> Result<()> {
 /// A node is cut off from the others, and all that runs on it runs on. For a moment that costs its member nothing; for
 /// longer than a member may be away another comes in its place, and when the node is back the old one is nobody's.
 pub(crate) fn node_cut(stage: &Stage) -> Result<()> {
+    disable_rebalancing(stage)?;
     let (name, node) = member_without_operator(stage)?;
     stage.patch(r#"{"spec": {"replacement": {"unhealthyAfterSeconds": 20}}}"#)?;
     machine(stage, "cut", &node)?;
@@ -98,6 +100,7 @@ pub(crate) fn node_cut(stage: &Stage) -> Result<()> {
 
 /// The member of a dead node is waited for until somebody says that the node is gone for good.
 fn lose_node(stage: &Stage, say_so: impl FnOnce(&str) -> Result<String>) -> Result<String> {
+    disable_rebalancing(stage)?;
     let (name, node) = member_without_operator(stage)?;
     machine(stage, "stop", &node)?;
     stage.bench.wait(&format!("{node} is known to be down"), STEP * 2, || {
@@ -145,6 +148,11 @@ pub(crate) fn on_first_node<T>(bench: &Bench, done: impl FnOnce() -> Result<T>) 
 fn are_gone(stage: &Stage) -> Result<()> {
     let gone = || Ok(stage.objects("pods")?.len() == 3);
     stage.bench.wait("nothing is left of who was replaced", STEP, gone)
+}
+
+/// A move by the operator would race with [`move_apart`].
+fn disable_rebalancing(stage: &Stage) -> Result<()> {
+    stage.patch(r#"{"spec": {"replacement": {"rebalance": false}}}"#)
 }
 
 /// While a node was away two members came to share another. The next scene may take a node from one of them alone.

@@ -15,7 +15,7 @@ const ZONE: &str = "topology.kubernetes.io/zone";
 /// The cluster starts while one node is missing, as a replacement does during a node outage.
 pub(crate) fn rebalance(bench: &'static Bench) -> Result<()> {
     bench.kubectl(&["cordon", "node-3"])?;
-    let db = Cluster::create(bench, "crowded", "{}")?;
+    let db = Cluster::create(bench, "crowded", "{replacement: {rebalance: false}}")?;
     db.wait_ready(3)?;
     db.etcdctl(&["put", "key", "value"])?;
     wait_for_placement(&db, "TooFewNodes")?;
@@ -25,13 +25,14 @@ pub(crate) fn rebalance(bench: &'static Bench) -> Result<()> {
     wait_for_placement(&db, "QuorumOnOneNode")?;
     db.wait_warning("QuorumOnOneNode")?;
     Plugin::install(bench)?.prints("status crowded", "would cost the quorum")?;
-    ensure!(db.uids("pods")? == before, "a member moved without spec.replacement.rebalance");
+    ensure!(db.uids("pods")? == before, "a member moved although spec.replacement.rebalance is false");
 
     // With zones, the new Pod's affinity has both kinds of rule.
     for node in ["node-1", "node-2", "node-3"] {
         bench.kubectl(&["label", "--overwrite", "node", node, &format!("{ZONE}=zone-of-{node}")])?;
     }
-    db.patch("{replacement: {rebalance: true}}")?;
+    // Rebalancing is on by default.
+    db.patch("{replacement: {rebalance: null}}")?;
     wait_for_placement(&db, "MembersSpread")?;
     db.wait_ready(3)?;
     let status = db.get()?["status"].take();

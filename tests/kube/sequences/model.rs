@@ -12,9 +12,9 @@ use super::action::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Tls {
     Off,
-    /// The default of a cluster that was created with `auth`.
+    /// The default of a cluster that was created with `auth` by the last release.
     Peers,
-    /// The default of a cluster that was created without `auth`.
+    /// The default of any other cluster.
     Mutual,
     /// The manifest has asked for it.
     Stated,
@@ -30,8 +30,12 @@ pub(super) struct Protections {
 impl Protections {
     const NONE: Self = Self { tls: Tls::Off, auth: false, network_policy: false };
 
-    fn of_new_cluster(manifest: &Manifest) -> Self {
-        let tls = if manifest.auth == Section::Set { Tls::Peers } else { Tls::Mutual };
+    fn of_new_cluster(manifest: &Manifest, operator: Operator) -> Self {
+        let tls = if manifest.auth == Section::Set && operator != Operator::Current {
+            Tls::Peers
+        } else {
+            Tls::Mutual
+        };
         Self { tls, ..Self::NONE }.apply(manifest)
     }
 
@@ -350,7 +354,7 @@ impl Model {
             }
         };
         let data = point.map_or(Some(BTreeSet::new()), |point| self.restore(point, &manifest))?;
-        let protections = Protections::of_new_cluster(&manifest);
+        let protections = Protections::of_new_cluster(&manifest, self.operator);
         self.volumes = Some(Volumes { data, protections, origin });
         expected.may_open |= protections.is_open();
         expected.replaces_credentials = true;
