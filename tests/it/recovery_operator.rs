@@ -449,11 +449,24 @@ fn all_disks_lost_founds_nothing_until_a_person_gives_the_data_up() {
         let (local, load) = LocalCluster::start_with_load(ctx, &spec(1, "")).await;
         load.stop().await;
         let cluster = local.status().expect("a status").cluster_id.expect("it is formed");
+        let spent = || local.json("status.json").unwrap_or_default()["spentConfirmation"].clone();
+
+        // A confirmation that is set while the cluster serves does not answer a later loss.
+        local.write_with_annotation(&spec(1, ""), "confirm-empty-cluster", &cluster);
+        local
+            .until("the confirmation to be spent", async || {
+                holds(spent()["value"] == cluster.as_str(), spent())
+            })
+            .await;
         local.lose_disks(&[0]);
         local
             .wait_for_condition(ConditionType::DataLost, ConditionStatus::True, ConditionReason::DataLost)
             .await;
+        local.write(&spec(1, ""));
+        local.until("its removal to be recorded", async || holds(spent()["removed"] == true, spent())).await;
+        assert_eq!(local.status().expect("a status").cluster_id.as_ref(), Some(&cluster));
         assert!(local.processes().is_empty());
+
         local.write_with_annotation(&spec(1, ""), "confirm-empty-cluster", &cluster);
         local.wait_for_voters_within(2 * WAIT_TIMEOUT, &["db-1"]).await;
         let status = local.status().expect("a status");

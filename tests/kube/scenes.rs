@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::Value;
 
 use crate::bench::Bench;
-use crate::cluster::Access;
+use crate::cluster::{Access, Cluster};
 use crate::witness::Witness;
 use crate::writers::Writers;
 
@@ -462,6 +462,7 @@ pub(crate) fn hibernate(stage: &Stage) -> Result<()> {
 /// volume here is as large, so no new claim would get one.
 pub(crate) fn volumes_grow(stage: &Stage) -> Result<()> {
     const SIZE: &str = "12Gi";
+    grow_fractional_size(stage.bench)?;
     held_by_a_quota(stage)?;
     let before = stage.lives()?;
     stage.patch(&format!(r#"{{"spec": {{"storage": {{"size": "{SIZE}"}}}}}}"#))?;
@@ -479,6 +480,18 @@ pub(crate) fn volumes_grow(stage: &Stage) -> Result<()> {
     let after = stage.lives()?;
     ensure!(before == after, "members were {before:?}, and afterwards {after:?}");
     Ok(())
+}
+
+/// Kubernetes stores `1.2Gi` as `1288490188800m`, because it is no whole number of bytes.
+fn grow_fractional_size(bench: &'static Bench) -> Result<()> {
+    let db = Cluster::create(bench, "fractional", "{replicas: 1, storage: {size: 1.2Gi}}")?;
+    db.wait_ready(1)?;
+    db.patch("{storage: {size: 12Gi}}")?;
+    bench.wait("the PVC of 1.2Gi requests 12Gi", STEP, || {
+        let claim = bench.api.get("persistentvolumeclaims", "fractional-0")?;
+        Ok(claim["spec"]["resources"]["requests"]["storage"] == "12Gi")
+    })?;
+    db.delete()
 }
 
 /// Disks that may not grow are told as such, and members are brought back all the same.

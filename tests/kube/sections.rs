@@ -96,6 +96,46 @@ fn other_owners(bench: &Bench) -> Result<()> {
     Ok(())
 }
 
+/// Applies a spec that omits a section, as is possible under a subchart's operator, which has no admission policy.
+fn apply_unchecked(db: &Cluster, sections: &str) -> Result<()> {
+    const BINDING: &str = "validatingadmissionpolicybinding/kvorum-operator-section-protection";
+    const EXEMPT: &str = "exempt-from-section-protection";
+    let bench = db.bench;
+    let restrict_binding = |resources: Value| {
+        let patch = json!({ "spec": { "matchResources": resources } }).to_string();
+        bench.kubectl(&["patch", BINDING, "--type=merge", "--patch", &patch])
+    };
+    // The policy must still check the other resources, because `stored_specs` runs meanwhile.
+    bench.kubectl(&["label", "kvc", db.name, &format!("{EXEMPT}=true")])?;
+    restrict_binding(
+        json!({ "objectSelector": { "matchExpressions": [{ "key": EXEMPT, "operator": "DoesNotExist" }] } }),
+    )?;
+    let result = bench.wait("the omission is accepted", STEP, || apply(db, sections).map(|()| true));
+    restrict_binding(Value::Null)?;
+    result
+}
+
+/// While the spec omits `networkPolicy`, a deleted Pod returns and the NetworkPolicy stays.
+fn repair_without_network_policy(db: &Cluster) -> Result<()> {
+    let policies = db.uids("networkpolicies")?;
+    apply_unchecked(db, "auth: {}")?;
+    db.wait_status(&["ProtectionOmitted", "spec.networkPolicy"])?;
+    let status = db.get()?["status"].take();
+    ensure!(status["phase"] == "Degraded" && status["nextStep"]["action"] == "StateProtection", "{status}");
+
+    let member = format!("{}-0", db.name);
+    let deleted = db.uids("pods")?.remove(&member);
+    db.bench.kubectl(&["delete", "pod", &member])?;
+    db.bench.wait("the Pod is back and ready", STEP * 2, || {
+        let pod = db.bench.api.get("pods", &member)?;
+        Ok(pod["metadata"]["uid"].as_str() != deleted.as_deref()
+            && condition(&pod, "Ready")["status"] == "True")
+    })?;
+    db.wait_status(&["ProtectionOmitted"])?;
+    ensure!(db.uids("networkpolicies")? == policies, "the NetworkPolicy was deleted");
+    Ok(())
+}
+
 /// Checks what a running cluster enforces and reports.
 fn empty_and_remove(db: Cluster) -> Result<()> {
     let bench = db.bench;
@@ -110,17 +150,18 @@ fn empty_and_remove(db: Cluster) -> Result<()> {
         Ok(condition(&cluster, "AuthReady")["status"] == "True")
     })?;
     db.wait_ready(1)?;
-    let anonymous = db.etcdctl(&["get", "key"]);
+    let read = db.etcdctl_as_advertised(&["get", "key"]);
     ensure!(
-        anonymous.as_ref().is_err_and(|error| error.to_string().contains("user name is empty")),
-        "an anonymous client was not refused: {anonymous:?}"
+        read.as_ref().is_err_and(|error| error.to_string().contains("permission denied")),
+        "a client without a login was not refused: {read:?}"
     );
     ensure!(policies()? == 1, "the NetworkPolicy is gone");
 
     ensure!(apply(&db, "").is_err(), "an omission was accepted");
+    repair_without_network_policy(&db)?;
     apply(&db, "disable: [auth, networkPolicy]")?;
-    bench.wait("anonymous clients are served, and the NetworkPolicy is gone", STEP * 2, || {
-        db.etcdctl(&["get", "key"])?;
+    bench.wait("clients need no login, and the NetworkPolicy is gone", STEP * 2, || {
+        db.etcdctl_as_advertised(&["get", "key"])?;
         Ok(policies()? == 0)
     })?;
     db.delete()

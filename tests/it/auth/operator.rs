@@ -4,10 +4,12 @@ use std::fs;
 use std::path::PathBuf;
 
 use kvorum::api::ConditionReason::{
-    AuthEnforced, AuthWithoutTLS, AwaitingPromotion, PasswordUnavailable, SharedCertificateIsUser,
+    AuthEnforced, AuthWithoutTLS, AwaitingPromotion, PasswordUnavailable, ProtectionOmitted,
+    SharedCertificateIsUser,
 };
 use kvorum::api::ConditionStatus::{False, True};
 use kvorum::api::ConditionType::{AuthReady, DataImported, Ready};
+use kvorum::api::Phase;
 use kvorum::client::{Client, Identity, Names, Tls, User};
 use kvorum::proto::etcdserverpb as pb;
 use kvorum_testkit::call::{range, retry};
@@ -16,6 +18,7 @@ use kvorum_testkit::context::kvorum_test;
 use kvorum_testkit::load::put;
 use kvorum_testkit::local::{LocalCluster, condition};
 use kvorum_testkit::member::TIMEOUTS;
+use kvorum_testkit::process::kill;
 use kvorum_testkit::programs::program;
 use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 use serde_json::json;
@@ -160,13 +163,13 @@ fn a_following_cluster_serves_no_anonymous_client() {
 }
 
 #[test]
-fn restored_users_are_kept() {
+fn restored_users_are_kept_also_while_auth_is_omitted() {
     kvorum_test(LIMIT, async |ctx| {
         let (source, _) = start_with_auth(ctx, &[]).await;
         let (ctl, url) = (program("kvorumctl"), &source.client_url);
         shell(ctx, &format!("'{ctl}' --endpoints={url} --user=root:{PASSWORD} snapshot save source.db"))
             .await;
-        let spec = json!({
+        let mut spec = json!({
             "replicas": 1, "auth": {"users": [{"name": "declared"}]},
             "bootstrap": {"restore": {"directory": ctx.dir(), "snapshot": "source.db"}},
         });
@@ -177,6 +180,24 @@ fn restored_users_are_kept() {
             json!(["app", "declared", "root"])
         );
         root.log_in("app").await.put("app/key").await.unwrap();
+
+        // An omitted section stays in force, and stops no repair.
+        let passwords =
+            || ["db-root/password", "db-user-declared/password"].map(|path| read_secret(&local, path));
+        let before = passwords();
+        spec.as_object_mut().unwrap().remove("auth");
+        local.write(&spec.to_string());
+        local.wait_for_condition(Ready, False, ProtectionOmitted).await;
+        assert_eq!(local.status().unwrap().phase, Some(Phase::Degraded));
+        kill(local.processes()["db-0"]);
+        until("the member to return and refuse an anonymous client", WAIT_TIMEOUT, async || {
+            let error = local.client(&[0]).value("key".into()).await.unwrap_err();
+            holds(error.text() == Some(NO_USER), &error)
+        })
+        .await;
+        local.wait_for_condition(Ready, False, ProtectionOmitted).await;
+        assert_eq!(passwords(), before);
+        log_in(&local, "declared", "db-user-declared").await;
         local.stop().await;
     });
 }
