@@ -2,7 +2,7 @@
 # Words are counted as by `wc -w`. Generated pages and blocks, develop/ and decisions/ do not count.
 
 # The sum of `pages`. Lower it with each budget that you lower, and never raise it.
-total: 105258
+total: 96383
 
 # The features of 0.8 may add pages or raise budgets by this many words in all.
 allowance: 4700
@@ -14,7 +14,7 @@ features: {}
 # If you rewrite a page, lower its budget. If you move text to another page, move its words too.
 pages:
   README.md: 191
-  SUMMARY.md: 382
+  SUMMARY.md: 385
   backups/archive.md: 1873
   backups/back-up.md: 2209
   backups/encryption-and-drills.md: 2862
@@ -33,28 +33,28 @@ pages:
   fix/certificates.md: 248
   fix/damaged-data.md: 1399
   fix/full.md: 1302
-  fix/member.md: 1820
-  fix/nodes.md: 740
-  fix/operator-stuck.md: 1074
+  fix/member.md: 1300
+  fix/nodes.md: 600
+  fix/operator-stuck.md: 1000
   fix/quorum-on-hosts.md: 2405
-  fix/quorum-on-kubernetes.md: 1677
+  fix/quorum-on-kubernetes.md: 1300
   fix/slow.md: 676
   fix/switch.md: 711
   hosts/discovery.md: 1016
   hosts/install.md: 1290
   hosts/members.md: 1751
   hosts/tls-and-users.md: 926
-  kubernetes/gitops.md: 2189
-  kubernetes/members.md: 1847
-  kubernetes/operator.md: 1414
-  kubernetes/pause-and-delete.md: 1204
-  kubernetes/platforms.md: 1926
-  kubernetes/plugin.md: 1272
-  kubernetes/production.md: 615
-  kubernetes/settings.md: 1641
-  kubernetes/tls.md: 2483
-  kubernetes/users.md: 1956
-  kubernetes/volumes.md: 970
+  kubernetes/gitops.md: 1100
+  kubernetes/members.md: 900
+  kubernetes/operator.md: 600
+  kubernetes/pause-and-delete.md: 800
+  kubernetes/platforms.md: 900
+  kubernetes/plugin.md: 600
+  kubernetes/production.md: 600
+  kubernetes/settings.md: 1000
+  kubernetes/tls.md: 1400
+  kubernetes/users.md: 1200
+  kubernetes/volumes.md: 650
   move/README.md: 399
   move/bitnami.md: 2157
   move/convert.md: 1805
