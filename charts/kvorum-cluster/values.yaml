@@ -10,7 +10,7 @@ annotations: {}
 replicas: null
 
 # {} enables tls, auth or networkPolicy with its defaults; on the command line, use --set-json 'auth={}'. Without tls, a new cluster
-# uses mutual TLS, or only between its members if it has auth.
+# uses mutual TLS.
 # An upgrade that omits a section that the cluster has is rejected.
 tls: null
 auth: null

@@ -207,6 +207,29 @@ fn decisions_read_the_last_status_only_through_the_memory() {
     assert!(readers.is_empty(), "{readers:?} read Observed::last_status: add what they need to Memory");
 }
 
+#[test]
+fn only_assess_reads_the_annotations_that_give_a_volume_its_role() {
+    let mut readers = Vec::new();
+    for file in source::all() {
+        let Some(path) = file.path.strip_prefix(PLANNER) else { continue };
+        let may_read = path.starts_with("assess/") || path.starts_with("observed/");
+        let is_read = |line: &String| {
+            line.replace("..", "").split('.').skip(1).any(|rest| {
+                let after = rest.trim_start_matches(|c: char| c.is_alphanumeric() || c == '_');
+                ["retired", "owner", "grant"].contains(&&rest[..rest.len() - after.len()])
+                    && !after.starts_with('(')
+            })
+        };
+        if !may_read && file.code.iter().any(is_read) {
+            readers.push(file.path);
+        }
+    }
+    assert!(
+        readers.is_empty(),
+        "{readers:?} read `retired`, `owner` or `grant`: ask assess for the VolumeRole"
+    );
+}
+
 /// A module path below the crate root, such as `["log", "store"]`.
 type Module = Vec<String>;
 type Graph = BTreeMap<Module, BTreeSet<Module>>;

@@ -563,7 +563,7 @@ pub enum ConditionReason {
     /// The key index has filled 80% of its share of a member's memory limit.
     /// Action: Raise `spec.pod.resources.limits.memory`, or [delete keys and compact](docs/fix/full.md#resume-writes).
     MemoryNearlyFull,
-    /// `spec.autoCompaction` has no `retention`, and history takes 50% of a limit, or 10% with less than a week left.
+    /// Nothing compacts the history, and it takes 50% of a limit, or 10% with less than a week left.
     /// Action: [Set `spec.autoCompaction.retention`](docs/operate/sizing.md#compact-the-history).
     CompactionDisabled,
     /// The tenants match `spec.tenants`.

@@ -7,6 +7,7 @@ use kvorum_api::KvorumClusterSpec;
 use kvorum_core::feature::FeatureLevel;
 use kvorum_core::types::Release;
 
+use crate::assess::assess;
 use crate::names::MemberName;
 use crate::observed::{Member, Observed};
 
@@ -34,28 +35,31 @@ pub(crate) fn has_default_release(observed: &Observed) -> bool {
 struct GatedField {
     path: &'static str,
     /// Returns the level that the field's value needs, or `None` if the field is unset.
-    needs: fn(&KvorumClusterSpec) -> Option<FeatureLevel>,
+    needs: fn(&Observed) -> Option<FeatureLevel>,
 }
 
 /// A field listed here is reported by the FeatureLevelReady condition until the cluster reaches its level.
 /// Its flags must not be passed while it is in [`waiting_fields`], because an older release exits on an unknown flag.
 const GATED_FIELDS: &[GatedField] = &[
-    GatedField { path: "spec.featureLevel", needs: requested_level },
-    GatedField { path: "spec.tls", needs: |spec| spec.tls.as_ref().map(|_| TLS_LEVEL) },
-    GatedField { path: "spec.auth", needs: |spec| spec.auth.as_ref().map(|_| AUTH_LEVEL) },
-    GatedField { path: "spec.auditLog", needs: |spec| spec.audit_log.then_some(AUDIT_LOG_LEVEL) },
+    GatedField { path: "spec.featureLevel", needs: |observed| requested_level(&observed.spec) },
+    GatedField {
+        path: "spec.tls",
+        needs: |observed| assess(observed).protections().has_tls().then_some(TLS_LEVEL),
+    },
+    GatedField { path: "spec.auth", needs: |observed| observed.spec.auth.as_ref().map(|_| AUTH_LEVEL) },
+    GatedField {
+        path: "spec.auditLog",
+        needs: |observed| observed.spec.audit_log.then_some(AUDIT_LOG_LEVEL),
+    },
     GatedField {
         path: "spec.tenants",
-        needs: |spec| spec.tenants.as_ref().map(|_| kvorum_core::tenant::FEATURE_LEVEL),
+        needs: |observed| observed.spec.tenants.as_ref().map(|_| kvorum_core::tenant::FEATURE_LEVEL),
     },
 ];
 
-/// Returns the fields of `spec` that need more than `level`, each with the level that it needs.
-pub(crate) fn waiting_fields(
-    spec: &KvorumClusterSpec,
-    level: FeatureLevel,
-) -> Vec<(&'static str, FeatureLevel)> {
-    let set = GATED_FIELDS.iter().filter_map(|field| Some((field.path, (field.needs)(spec)?)));
+/// Returns the fields of the spec that need more than `level`, each with the level that it needs.
+pub(crate) fn waiting_fields(observed: &Observed, level: FeatureLevel) -> Vec<(&'static str, FeatureLevel)> {
+    let set = GATED_FIELDS.iter().filter_map(|field| Some((field.path, (field.needs)(observed)?)));
     set.filter(|(_, needs)| *needs > level).collect()
 }
 

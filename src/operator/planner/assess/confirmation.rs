@@ -19,7 +19,7 @@ impl Observed {
         self.names_own_cluster() && self.is_confirmation_spent()
     }
 
-    /// Returns `status.spentConfirmation`. A removal stays visible until the next quorum, so that a script can wait for it.
+    /// Returns `status.spentConfirmation`. After the annotation is removed, `removed` stays true until the next quorum.
     pub(crate) fn spent_confirmation(&self) -> Option<SpentConfirmation> {
         let last = self.memory().spent_confirmation;
         match &self.confirmed.empty {
@@ -40,8 +40,8 @@ impl Observed {
 
     fn is_confirmation_spent(&self) -> bool {
         let memory = self.memory();
-        // An export brings the annotation back without the status. It was set before this resource existed.
-        (self.is_from_export && !memory.is_published)
+        // Git or Velero can recreate the resource with the annotation. Without a status, no question was asked yet.
+        !memory.is_published
             || memory
                 .spent_confirmation
                 .is_some_and(|spent| !spent.removed && self.confirmed.empty.as_ref() == Some(&spent.value))

@@ -7,8 +7,8 @@ use crate::names::MemberName;
 use crate::observed::{MemberList, Observed, RunningStatus};
 
 impl Observed {
-    /// Returns the cluster ID from the members, the status or the PVCs, in that order. A cluster with an ID is
-    /// bootstrapped.
+    /// Returns the cluster ID from the members, `spec.recovery.source`, the status or the PVCs, in that order. A
+    /// cluster with an ID is bootstrapped.
     pub fn cluster_id(&self) -> Option<ClusterId> {
         let reported = self.running().map(|(_, status)| status.cluster).next();
         let published = || self.memory().cluster_id.and_then(|id| id.parse().ok());

@@ -1,10 +1,10 @@
-//! Decides what a cluster's data is. It is the only module that interprets the annotations of volumes.
+//! Decides what a cluster's data is. It gives each volume the role that the planner's rules use.
 //!
 //! [`assess`] answers three questions about an [`Observed`], and changes nothing in it:
 //!
 //! | Question | Answer |
 //! |---|---|
-//! | May this volume be started, retired or deleted? | [`Assessment::role`] |
+//! | What is this volume to the cluster? | [`Assessment::role`] |
 //! | Where do the members get their data? | [`Assessment::origin`] |
 //! | Which of `auth`, `tls` and `networkPolicy` apply? | [`Assessment::protections`] |
 //!
@@ -37,7 +37,7 @@ pub use self::protections::{Protections, default_section};
 pub use self::volumes::{AssessedVolume, VolumeRole};
 use crate::observed::Observed;
 
-/// What the data of one observation is. Each answer is computed when it is asked for, so none can be outdated.
+/// What the data of one observation is. It borrows the observation, so no answer can be outdated.
 #[derive(Clone)]
 pub struct Assessment<'a> {
     observed: &'a Observed,

@@ -1,8 +1,13 @@
 //! Decides where the members get their data.
 //!
-//! `spec.bootstrap.restore` applies only to a cluster that has not served other data. With `ifAvailable`, it applies to a
-//! new cluster once its source is known to have a backup, and to volumes that wait for a restore unless it is known to
-//! have none. `import::stores` reads the source, and publishes the answer in `status.restore.storeCheck`.
+//! `spec.bootstrap.restore` applies only to a cluster that has not served other data. With `ifAvailable`, it also depends
+//! on the source, which `import::stores` reads and publishes in `status.restore.storeCheck`:
+//!
+//! | The source has | A new cluster | Volumes that wait for a restore |
+//! |---|---|---|
+//! | A backup | Restores | Restore |
+//! | No backup | Does not restore | Do not restore |
+//! | Not been read | Does not restore yet | Keep waiting |
 
 use std::borrow::Cow;
 

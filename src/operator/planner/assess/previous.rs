@@ -55,7 +55,7 @@ impl Observed {
             .any(|(_, annotations)| annotations.owner == self.cluster.uid && annotations.cluster_id.is_some())
     }
 
-    /// Returns the identified volumes, unless this resource owns data.
+    /// Returns the active volumes that record a cluster ID, unless this resource owns data.
     pub(crate) fn previous_volumes(&self) -> Vec<(&MemberName, &VolumeAnnotations)> {
         if self.owns_data() {
             return Vec::new();

@@ -10,9 +10,10 @@
 //! | omitted | yes | It stays as it is until the spec sets or disables it. See [`Assessment::is_held_by_omission`] |
 //! | omitted | no | The cluster does not have it. For `tls`, the default of the cluster's creation applies |
 //!
-//! A new cluster gets mutual TLS, or only between its members if the subchart gives it `auth`. A record can be outdated or erased, so
-//! it never weakens what the running members show. A spec can be outdated too: `spec.disable` of a restored export counts
-//! only once the resource has adopted its volumes.
+//! A new cluster gets mutual TLS. With `auth` from the subchart, its clients may use plaintext.
+//!
+//! A record can be outdated or erased, so it never weakens what the running members show. A spec can be outdated too:
+//! `spec.disable` of a restored export counts only once the resource has adopted its volumes.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -91,8 +92,9 @@ impl<'a> Assessment<'a> {
 
     /// Returns whether an omitted section stops all work, and not only its own sync.
     ///
-    /// No member can start without the settings of `tls`. A resource that has yet to adopt its volumes has no
-    /// NetworkPolicy and no users to leave as they are. A restore brings other users, and only `auth` says which may stay.
+    /// - `tls` is omitted. No member can start without its settings.
+    /// - Any section is omitted before the resource has adopted its volumes. There is nothing yet to leave as it is.
+    /// - `auth` is omitted during a restore. The backup brings other users, and only `auth` says which may stay.
     pub(crate) fn is_held_by_omission(&self) -> bool {
         let observed = self.observed;
         let omitted = self.protections().omitted;

@@ -196,11 +196,10 @@ fn invalid_specs_name_the_fix() {
 }
 
 #[test]
-fn a_confirmation_that_an_export_brings_back_is_spent() {
+fn a_confirmation_that_comes_with_a_recreated_resource_is_spent() {
     let mut observed = with_volume(resource("{}"), TlsMode::Off, "{}");
     observed.confirmed.empty = Some("1".to_owned());
-    assert!(observed.is_data_loss_confirmed());
-    observed.is_from_export = true;
+    observed.last_status.observed_generation = 0;
     let mut reconcile = |annotation: Option<&str>| {
         observed.confirmed.empty = annotation.map(str::to_owned);
         let is_confirmed = observed.is_data_loss_confirmed();

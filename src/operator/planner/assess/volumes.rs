@@ -1,23 +1,30 @@
 //! Gives each volume one role.
 //!
-//! To *retire* a volume is to annotate it so that no member ever starts on it again. Its data stays. A retired volume that
-//! is also *quarantined* is deleted after `spec.storage.retention.quarantineHours`, and any other is kept.
+//! To *retire* a volume is to annotate it so that no member starts on it again. Its data stays.
 //!
 //! | Role | A Pod starts on it | It is retired | It is deleted |
 //! |---|---|---|---|
-//! | `Initial` | To bootstrap | | If it cannot be bound or is lost, and can hold no data |
-//! | `Reserved` | To wait until its member is added | | Once no change of members needs it |
-//! | `Member` | As a member, unless the volumes are copies or cannot be adopted | After its member's removal | After a scale-in, if `onScaleIn` says so |
-//! | `EarlierEpoch` | Only to be inspected for a recovery | Once the recovered cluster has all its members | |
-//! | `OtherCluster` | Never, unless `spec.recovery.source` chooses its cluster | | |
-//! | `Unidentified` | Only to be inspected | | |
-//! | `Unused` | Only to be inspected | If it cannot be read | If it was never bound |
-//! | `FoundEmpty` | Never | | Before the next bootstrap |
-//! | `Replaced` | Never, unless the restore is canceled | Once the restore has succeeded | |
-//! | `Retired` | Never | | After its quarantine |
+//! | `Initial` | To bootstrap | Never | Only while it can hold no data (1) |
+//! | `Reserved` | To wait until its member is added | Never | Once no change of members needs it |
+//! | `Member` | As a member, unless the volumes are copies or cannot be adopted | After its member's removal | After a scale-in, if `onScaleIn` says so, or if it was never bound |
+//! | `EarlierEpoch` | To be inspected, or as the source of a recovery if no later volume is intact | Once the recovered cluster has all its members | Never |
+//! | `OtherCluster` | Never. If `spec.recovery.source` chooses its cluster, it becomes a `Member` | Never | Never |
+//! | `Unidentified` | To be inspected | If it proves empty, as `FoundEmpty` | Never |
+//! | `Unused` | To be inspected | If it proves empty, as `FoundEmpty`, or cannot be read | If it was never bound |
+//! | `FoundEmpty` | Never | Already | Before the next bootstrap |
+//! | `Replaced` | Never, unless the restore is canceled | Once the restore has succeeded | Never |
+//! | `Retired` | Never | Already | After its quarantine (2) |
 //!
-//! Two events override the table. If the cluster is discarded, every annotated volume except a `Replaced` one is retired.
-//! If the resource is deleted with `onDelete: Delete`, every volume that it owns is deleted.
+//! 1. It is lost, its node has stopped, `replicas` was lowered, or it is unbound and differs from `spec.storage`.
+//! 2. The volumes of a replaced member, an earlier epoch and a restore in place are *quarantined*. They are deleted after
+//!    `quarantineHours`, or earlier beyond `quarantineMax`, while all voters are healthy. Other retired volumes are kept.
+//!
+//! Three events override the table:
+//!
+//! - If the cluster is discarded, every annotated volume except a `Replaced` one is retired. This cluster's volumes are
+//!   also quarantined, unless it is discarded because its data was lost.
+//! - If a restore in place is canceled or fails, its new volumes are deleted.
+//! - If the resource is deleted with `onDelete: Delete`, every volume that it owns is deleted.
 
 use std::collections::BTreeSet;
 
@@ -46,7 +53,7 @@ pub enum VolumeRole {
     FoundEmpty,
     /// It has the data that a restore in place replaces.
     Replaced,
-    /// Its member was removed, or its cluster was discarded.
+    /// It is annotated as retired, and may have data.
     Retired,
 }
 
@@ -158,7 +165,7 @@ impl<'a> Assessment<'a> {
     }
 }
 
-/// The cluster ID and the epoch derive from the active volumes, so these must not depend on them.
+/// These methods must not call `cluster_id` or `epoch`, which call them.
 impl Observed {
     /// Returns `None` for a volume that [is active](VolumeRole::is_active).
     fn inactive_role(&self, name: &MemberName, volume: &Volume) -> Option<VolumeRole> {

@@ -107,7 +107,7 @@ fn spec_needs_credentials(observed: &Observed) -> bool {
 
 /// Such data may have auth enabled, although the spec names neither auth nor a source.
 fn has_imported_data(observed: &Observed) -> bool {
-    observed.was_restored_in_place() || observed.retired_import().is_some()
+    observed.was_restored_in_place() || observed.import_with_removed_source().is_some()
 }
 
 fn any_member_has_credentials(observed: &Observed) -> bool {

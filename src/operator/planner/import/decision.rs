@@ -38,7 +38,7 @@ impl Decision {
 }
 
 /// Returns why no job may run.
-pub(super) fn is_stopped(observed: &Observed) -> Option<&'static str> {
+pub(super) fn stop_cause(observed: &Observed) -> Option<&'static str> {
     let is_replaced =
         observed.current_restore().is_some_and(|current| current.phase == InPlacePhase::Stopping);
     let causes = [
@@ -62,6 +62,6 @@ pub(super) fn blocker(observed: &Observed) -> Option<&'static str> {
             "the client Service has no ready endpoint",
         ),
     ];
-    is_stopped(observed)
+    stop_cause(observed)
         .or_else(|| blockers.into_iter().find_map(|(applies, cause)| applies.then_some(cause)))
 }

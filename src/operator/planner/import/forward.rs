@@ -4,6 +4,7 @@ use kvorum_api::{ConditionReason, ImportPhase, SwitchMode};
 
 use super::{Action, Decision, JobKind, StandbyPhase, blocker, command, job_failure};
 use crate::assess::assess;
+use crate::auth;
 use crate::job::policy::FORWARD;
 use crate::job::{Request, Run, Supervised};
 use crate::observed::Observed;
@@ -25,7 +26,7 @@ pub(super) fn decide(observed: &Observed, decision: &mut Decision) {
     let (Some(jobs), Some(standby)) = (&observed.import.jobs, &observed.import.standby) else { return };
     let mode = decision.status.switch.as_ref().map_or(SwitchMode::Idle, |switch| switch.mode);
     let is_needed = mode == if migrate.forward { SwitchMode::Idle } else { SwitchMode::Forwarding };
-    let request = command::forward(migrate, observed.spec.auth.is_some());
+    let request = command::forward(migrate, observed.spec.auth.is_some() || auth::is_omitted(observed));
     let key = if is_needed { request.key.as_str() } else { "" };
     let Supervised { run, remove } =
         FORWARD.supervise(jobs.get(&JobKind::Forward), Request::new("", Some(key)), observed.now);

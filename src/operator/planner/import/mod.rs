@@ -1,4 +1,4 @@
-//! Decides how a new cluster gets its data from `spec.bootstrap.restore` or `spec.bootstrap.migrate`.
+//! Decides how a cluster gets its data from `spec.bootstrap.restore`, `spec.bootstrap.migrate` or `spec.recovery.restore`.
 //!
 //! The members bootstrap in standby, and a `kvorumctl` job imports the data through their Raft log. [`decide`]
 //! starts and stops those jobs. It runs beside the planner, which keeps repairing the members meanwhile.
@@ -37,7 +37,7 @@ use kvorum_core::transfer::migration::MigrationPhase;
 pub use self::command::JobRequest;
 pub(crate) use self::command::{Verification, verify};
 pub use self::decision::{Action, Decision};
-use self::decision::{blocker, is_stopped};
+use self::decision::{blocker, stop_cause};
 use self::stores::Clearance;
 pub use self::supervise::{failure, job_failure, transfer_reason};
 use crate::assess::{Origin, assess};
@@ -103,7 +103,7 @@ impl Observed {
 
     /// Returns the last status of an import whose source was removed from the spec afterwards. The API server then
     /// accepts that source again, and the members keep their credentials, because imported data may enable auth.
-    pub(crate) fn retired_import(&self) -> Option<MigrationStatus> {
+    pub(crate) fn import_with_removed_source(&self) -> Option<MigrationStatus> {
         let is_retired = !assess(self).origin().imports_data() && !self.was_restored_in_place();
         if !is_retired {
             return None;
@@ -213,7 +213,7 @@ pub fn decide(observed: &Observed) -> Option<Decision> {
             }
         }
     }
-    if !observed.awaits_import() && !has_switched || is_stopped(observed).is_some() {
+    if !observed.awaits_import() && !has_switched || stop_cause(observed).is_some() {
         decision.actions = remove_jobs(observed);
     }
     if assess(observed).is_paused() && !observed.deleting {

@@ -16,7 +16,7 @@ pub fn owner(namespace: &str, cluster: &str) -> String {
 }
 
 /// Returns the owner and the cluster ID whose backups a restore replaces.
-pub fn succeeded(observed: &Observed) -> Option<String> {
+pub fn replaced_identities(observed: &Observed) -> Option<String> {
     // A copy in another Kubernetes cluster can have the namespace and name of its original.
     if observed.spec.bootstrap.restore.as_ref().is_some_and(|first| first.role == Some(RestoreRole::Copy)) {
         return None;

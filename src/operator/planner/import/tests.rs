@@ -288,9 +288,9 @@ fn only_spec_auth_lets_a_restore_go_on_without_the_newest_rules() {
 fn a_new_cluster_succeeds_its_namespace_and_name_unless_it_is_a_copy() {
     let observed = &mut restoring(StandbyPhase::Empty);
     let own = format!("{}/{}", observed.cluster.namespace, observed.cluster.name);
-    assert_eq!(super::role::succeeded(observed), Some(own));
+    assert_eq!(super::role::replaced_identities(observed), Some(own));
     observed.spec.bootstrap.restore.as_mut().unwrap().role = Some(kvorum_api::RestoreRole::Copy);
-    assert_eq!(super::role::succeeded(observed), None);
+    assert_eq!(super::role::replaced_identities(observed), None);
 }
 
 #[test]
@@ -489,6 +489,14 @@ fn forwarding_follows_the_spec_and_is_available_only_while_the_source_responds()
     assert_eq!(condition(observed, ConditionType::Available), (False, ForwardingRefused));
     observed.now += SignedDuration::from_secs(15);
     assert_eq!(reconcile(observed), [Action::Remove(JobKind::Forward)]);
+}
+
+#[test]
+fn forwarding_requires_auth_while_the_section_is_omitted() {
+    let observed = &mut forwarding();
+    observed.last_status.protections.push("auth".to_owned());
+    set_mode(observed, Mode::Idle);
+    assert!(started(observed).contains("--require-auth"));
 }
 
 #[test]

@@ -219,7 +219,7 @@ fn a_verification_that_a_withheld_object_stops_names_the_field() {
 fn a_restore_in_place_succeeds_the_cluster_id_that_it_replaces() {
     let old = look(&[]).cluster_id().unwrap();
     let cluster = Cluster::restoring();
-    let succeeded = crate::import::role::succeeded(&cluster.0.clone()).unwrap();
+    let succeeded = crate::import::role::replaced_identities(&cluster.0.clone()).unwrap();
     assert!(succeeded.ends_with(&format!("/{},{old}", cluster.0.cluster.name)), "{succeeded}");
 }
 
@@ -228,7 +228,7 @@ fn a_copy_does_not_succeed_the_cluster_id_of_its_original() {
     let mut cluster = Cluster::restoring();
     let (_, volume) = cluster.0.volumes_mut().next().unwrap();
     volume.annotations.as_mut().unwrap().origin = Some("original/db".to_owned());
-    let succeeded = crate::import::role::succeeded(&cluster.0.clone());
+    let succeeded = crate::import::role::replaced_identities(&cluster.0.clone());
     assert_eq!(succeeded.as_deref(), Some("prod/db"));
 }
 

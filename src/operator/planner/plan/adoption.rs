@@ -1,7 +1,7 @@
 //! Identifies existing volumes whose annotations name no cluster, such as those behind hand-made PVCs.
 //!
 //! A member in inspect-only mode reads each one. It serves no client and contacts no peer. The result is written on the
-//! PVC, after which `observed::previous` decides how the volumes may be used.
+//! PVC, after which `assess::previous` decides how the volumes may be used.
 //!
 //! A resource that is deleted while it waits for its backup stores leaves volumes without a bootstrap grant. Their
 //! annotations may be older than their data, so they are read too before they are deleted.

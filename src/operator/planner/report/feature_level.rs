@@ -23,7 +23,7 @@ pub(super) fn condition(observed: &Observed) -> Option<Verdict> {
     }
     let requested = requested_level(&observed.spec);
     let level = cluster_level(observed);
-    let waiting = waiting_fields(&observed.spec, level.unwrap_or_default());
+    let waiting = waiting_fields(observed, level.unwrap_or_default());
     if requested.is_none() && waiting.is_empty() && level.unwrap_or_default().is_base() {
         return outdated(observed);
     }

@@ -23,7 +23,7 @@ pub(super) fn status(
 ) -> (Option<ImportStatus>, Option<MigrationStatus>) {
     let (status, is_restore) = match import {
         Some(import) => (Some(import.status.clone()), assess(observed).origin().is_restore()),
-        None => (observed.retired_import(), observed.last_status.migration.is_none()),
+        None => (observed.import_with_removed_source(), observed.last_status.migration.is_none()),
     };
     let (mut restore, mut migration) =
         if is_restore { (status.map(|status| status.import), None) } else { (None, status) };

@@ -122,9 +122,10 @@ impl<P: Platform> Context<'_, P> {
                 Err(fault) => faults.gateway = Some(fault),
             }
         }
+        let had_tenant_ca = current.is_some_and(|current| current.extras.tenant_ca);
         desired.extras = Extras {
             gateway: can_issue && (had_gateway || desired.gateway.is_some()),
-            tenant_ca: needs_tenant_ca(spec),
+            tenant_ca: needs_tenant_ca(spec) || (had_tenant_ca && auth::is_omitted(self.observed)),
         };
         if desired.extras.tenant_ca {
             desired.tenant_ca = faults.record(self.renew_tenant_ca().await);

@@ -248,6 +248,12 @@ async fn the_tenant_ca_signs_only_after_members_trust_it() {
     assert!(trusts(&cluster, &new)[2] && !trusts(&cluster, &old)[2]);
 
     cluster.observed.spec.connection_secrets.clear();
+    // A manifest that omits `auth` has lost the entries that need it, too.
+    cluster.observed.last_status.protections = vec!["auth".to_owned()];
+    cluster.observed.last_status.cluster_id = Some("c1".to_owned());
+    cluster.step(0).await;
+    assert_eq!(signer(&cluster).as_ref(), Some(&new));
+    cluster.observed.last_status.protections.clear();
     cluster.step(0).await;
     assert!(signer(&cluster).is_none() && trusts(&cluster, &new)[2]);
     cluster.step(DAY).await;

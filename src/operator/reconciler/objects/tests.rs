@@ -13,6 +13,7 @@ use super::*;
 fn effective(spec: KvorumClusterSpec) -> EffectiveSpec {
     EffectiveSpec {
         proven_size: None,
+        keeps_network_policies: false,
         kept_quota_bytes: None,
         name: "db".into(),
         namespace: "prod".into(),

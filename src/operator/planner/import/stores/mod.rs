@@ -11,7 +11,7 @@
 //! | Another history, or a store that cannot be read | The members wait, and the stores are read again |
 //!
 //! The check also decides when volumes that cannot serve what the spec asks for make way for a new cluster. Such volumes
-//! are quarantined, never deleted.
+//! are quarantined, and deleted when the quarantine ends.
 
 mod findings;
 mod listing;
@@ -27,7 +27,7 @@ pub(crate) use self::findings::{Purpose, purpose};
 pub(super) use self::findings::{offered_history, select};
 pub(crate) use self::refusal::StoreRefusal;
 use super::command::JobRequest;
-use super::decision::{Action, is_stopped};
+use super::decision::{Action, stop_cause};
 use super::{point, record};
 use crate::assess::{Origin, assess};
 use crate::backup::whole_seconds;
@@ -138,7 +138,7 @@ fn advance(observed: &Observed, purpose: Purpose, check: &mut StoreCheck, decisi
     let lacks_backup = purpose == Purpose::EmptyVolumes && findings.has_backup != Some(true);
     let repeats = !findings.obstacles.is_empty() || lacks_backup;
     decision.is_active = next.is_some() || repeats;
-    match next.filter(|_| is_stopped(observed).is_none()) {
+    match next.filter(|_| stop_cause(observed).is_none()) {
         Some(target) => survey(observed, target, check, &mut decision.actions),
         None if decision.is_active => {
             decision.actions.extend(remove_job(observed));

@@ -7,6 +7,7 @@ use kvorum_api::ConditionType::PlacementSafe;
 
 use super::{assert_condition, look, report_of};
 use crate::effective::EffectiveSpec;
+use crate::names::MemberName;
 use crate::observed::{Avoid, Nodes, Observed, PodState, Topology, Volume};
 use crate::step::Step;
 

@@ -3,7 +3,7 @@
 use super::*;
 use crate::VolumeAnnotations;
 use crate::assess::assess;
-use crate::import::role::succeeded;
+use crate::import::role::replaced_identities;
 use crate::observed::{BackupSource, Volume};
 use crate::step::Step;
 
@@ -87,7 +87,7 @@ fn a_copy_stays_a_copy_on_new_volumes() {
     observed.members = Member::join([], [(observed.member_name(3), Volume::usable(Some(inherited)))]);
     assert_eq!(VolumeAnnotations::unknown(&observed).copied_from.as_deref(), Some("original/db"));
     assert_eq!(command(&observed), "kubectl kvorum restore db --in-place --backup=b --copy -n prod");
-    assert_eq!(succeeded(&observed).as_deref(), Some("prod/db"));
+    assert_eq!(replaced_identities(&observed).as_deref(), Some("prod/db"));
 }
 
 #[test]

@@ -187,7 +187,10 @@ fn a_pod_that_is_stuck_terminating_is_never_forced() {
         }));
         let (step, writes) = api.reconcile();
         assert_eq!((step, writes), (Step::Nothing, Vec::new()), "{phase}");
-        for step in [Step::Stop { member: member(1) }, Step::Dismantle { policy: RetentionPolicy::Delete }] {
+        for step in [
+            Step::Stop { member: member(1), basis: kvorum_planner::step::Basis::Requested },
+            Step::Dismantle { policy: RetentionPolicy::Delete },
+        ] {
             let writes = api.perform(&step);
             let touched = writes.iter().any(|(_, path, _)| path.ends_with("pods/db-1"));
             assert!(!touched, "{phase}, {step}: {writes:?}");

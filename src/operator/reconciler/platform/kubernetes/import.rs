@@ -65,7 +65,7 @@ impl Kubernetes {
         };
         source.env.extend(accept_variable(observed, &bootstrap));
         if request.kind == JobKind::Restore {
-            let succeeded = role::succeeded(observed);
+            let succeeded = role::replaced_identities(observed);
             source.env.extend(succeeded.map(|identities| variable(SUCCESSOR_VARIABLE, identities)));
         }
         let settings = &bootstrap.transfer_pod.clone().unwrap_or_default().or(defaults);

@@ -19,6 +19,7 @@ pub(super) fn effective() -> EffectiveSpec {
     let spec = KvorumClusterSpec::default();
     EffectiveSpec {
         proven_size: None,
+        keeps_network_policies: false,
         kept_quota_bytes: None,
         name: "db".into(),
         namespace: "prod".into(),

@@ -19,7 +19,7 @@ pub(in crate::plan::tests) struct Site {
     pub(in crate::plan::tests) volumes_per_node: usize,
     /// A required anti-affinity allows one.
     pub(in crate::plan::tests) pods_per_node: usize,
-    pub(super) down: BTreeSet<NodeName>,
+    pub(in crate::plan::tests) down: BTreeSet<NodeName>,
     /// An outage may force members to share a zone.
     pub(super) had_outage: bool,
 }
