@@ -22,7 +22,7 @@
 //! Three events override the table:
 //!
 //! - If the cluster is discarded, every annotated volume except a `Replaced` one is retired. This cluster's volumes are
-//!   also quarantined, unless it is discarded because its data was lost.
+//!   also quarantined.
 //! - If a restore in place is canceled or fails, its new volumes are deleted.
 //! - If the resource is deleted with `onDelete: Delete`, every volume that it owns is deleted.
 

@@ -1,4 +1,4 @@
-//! Discards a cluster, so that a new one can bootstrap. Its volumes are retired, and never deleted at once.
+//! Discards a cluster, so that a new one can bootstrap. Its volumes are retired and quarantined, and never deleted at once.
 //!
 //! `recover` starts this once the user has confirmed the loss of all volumes. `data` starts it for volumes that do not
 //! have the data that the spec asks for.
@@ -28,9 +28,8 @@ pub(super) fn plan(observed: &Observed, is_lost: bool) -> Option<Plan> {
     for found in assess(observed).volumes().filter(|found| found.role.is_active()) {
         let Some(annotations) = found.annotations() else { continue };
         let mut retired = VolumeAnnotations { retired: true, ..annotations.clone() };
-        // Without a quarantine, a volume is kept. What remains of a lost cluster may be the only copy of its data.
-        // Another cluster's volume is retired only because it would be adopted next.
-        if !is_lost && (found.role.is_in_use() || found.role == VolumeRole::EarlierEpoch) {
+        // Another cluster's volume is retired, because it would be adopted next. Without a quarantine, it is never deleted.
+        if found.role.is_in_use() || found.role == VolumeRole::EarlierEpoch {
             let quarantined = Some(whole_seconds(observed.now));
             retired = VolumeAnnotations { owner: observed.cluster.uid.clone(), quarantined, ..retired };
         }

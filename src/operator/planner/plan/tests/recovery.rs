@@ -478,15 +478,20 @@ fn no_recovery_starts_while_the_old_members_could_form_a_quorum() {
     assert_eq!(voters(&world), ["db-1", "db-3", "db-4"]);
 }
 
-/// Declares these two members lost, and confirms an empty cluster. Returns once the first of their volumes is retired.
-fn discard_data(world: &mut World, away: &[MemberName; 2]) {
+const WAITS_FOR_DATA: &str = "waits for manual action: restore a volume, or restore a backup with spec.recovery.restore; \
+    to discard all data and start an empty cluster, annotate the resource with kvorum.dev/confirm-empty-cluster=c1, or run \
+    `kubectl annotate kvc db kvorum.dev/confirm-empty-cluster=c1 --overwrite -n prod`";
+
+/// Declares these two members lost, and confirms an empty cluster. The operator crashes once it has retired the first of
+/// their volumes.
+pub(super) fn discard_data(world: &mut World, away: &[MemberName; 2]) {
     world.spec.recovery.treat_as_lost = away.iter().map(ToString::to_string).collect();
     settle(world);
     assert_condition(world, ConditionType::DataLost, ConditionStatus::True, ConditionReason::DataLost);
     world.confirmed.empty = Some("c1".to_owned());
-    while !world.volumes[&away[0]].annotations.retired {
-        let _plan = world.reconcile(1.0, true);
-    }
+    let plan = world.reconcile((f64::from(away[0].ordinal()) + 1.0) / 3.0, true);
+    let is_retired = away.each_ref().map(|name| world.volumes[name].annotations.retired);
+    assert_eq!(is_retired, [true, false], "{plan:?}");
 }
 
 /// The volume was retired for an empty cluster, but then another volume returned that can be the source.
@@ -656,11 +661,7 @@ fn losing_all_volumes_bootstraps_nothing_until_the_user_discards_the_data() {
             world.lose_volume(name);
         }
         let story = settle(&mut world);
-        assert_story(
-            &story[story.len() - 1..],
-            "waits for manual action: restore a volume, restore a backup with spec.recovery.restore, or discard all data and start an empty cluster \
-             by annotating the resource with kvorum.dev/confirm-empty-cluster=c1",
-        );
+        assert_story(&story[story.len() - 1..], WAITS_FOR_DATA);
         assert_condition(&world, ConditionType::DataLost, ConditionStatus::True, ConditionReason::DataLost);
         assert_condition(&world, ConditionType::Ready, ConditionStatus::False, ConditionReason::DataLost);
         world.confirmed.empty = Some("c2".to_owned());
@@ -701,11 +702,7 @@ fn a_recovery_does_not_wait_for_a_learner_that_never_started() {
     let _suspected = world.reconcile(1.0, true);
     world.wait(11);
     let story = without_syncs(world.settle());
-    assert_story(
-        &story[story.len() - 1..],
-        "waits for manual action: restore a volume, restore a backup with spec.recovery.restore, or discard all data and start an empty cluster by \
-         annotating the resource with kvorum.dev/confirm-empty-cluster=c1",
-    );
+    assert_story(&story[story.len() - 1..], WAITS_FOR_DATA);
     world.nodes.clear();
     world.settle();
     world.assert_at_rest();
