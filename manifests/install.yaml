@@ -3255,10 +3255,12 @@ spec:
                 description: Automatic compaction of key history. Disabled by default.
                 properties:
                   minRetention:
-                    description: If set, members compact early when history fills
-                      75% of the quota, the disk or the memory, and keep at least
-                      this much. It has the format of `retention`, and must not exceed
-                      it. Disabled by default. Changing it triggers a rolling update.
+                    description: Members compact early when history fills 75% of the
+                      quota, the disk or the memory, and keep at least this much.
+                      It has the format of `retention`, and must not exceed it. `0`
+                      disables early compaction. If unset, members of Kvorum 0.8 keep
+                      five minutes, in both modes. Changing it triggers a rolling
+                      update.
                     maxLength: 32
                     minLength: 1
                     minimum: 0
@@ -3278,8 +3280,9 @@ spec:
                     default: "0"
                     description: History to retain. For `Periodic`, a duration such
                       as `30m`, `8h` or `7d`, or a number of hours. For `Revision`,
-                      a number of revisions. Defaults to `0`, which disables compaction.
-                      Changing it triggers a rolling update.
+                      a number of revisions. Defaults to `0`, which keeps all history
+                      until `minRetention` applies. Changing it triggers a rolling
+                      update.
                     maxLength: 32
                     minLength: 1
                     minimum: 0
@@ -8858,8 +8861,10 @@ spec:
                     description: Whether to move a member if the loss of one node
                       or zone would cost the quorum, and a suitable node is free (see
                       the `PlacementSafe` condition). The new member joins before
-                      the old one is removed. Defaults to false. Changing it does
-                      not restart Pods.
+                      the old one is removed. If unset, it is on once all members
+                      run Kvorum 0.8, unless `enabled` is false or `pod.topologySpreadConstraints`
+                      is set. Changing it does not restart Pods.
+                    nullable: true
                     type: boolean
                   unhealthyAfterSeconds:
                     default: 300
@@ -9383,10 +9388,9 @@ spec:
               tls:
                 description: 'TLS for peers and clients. `tls: {}` uses mutual TLS
                   with certificates from the operator''s own CAs. A new cluster gets
-                  that by default, or only between its members if it has `auth` (see
-                  `status.defaultTls`). To turn it off, remove it and list it in `disable`.
-                  Turning it on or off triggers a rolling update, in which each member
-                  restarts twice.'
+                  that by default (see `status.defaultTls`). To turn it off, remove
+                  it and list it in `disable`. Turning it on or off triggers a rolling
+                  update, in which each member restarts twice.'
                 nullable: true
                 properties:
                   allowPlaintextClients:
@@ -11734,6 +11738,23 @@ spec:
                 maxLength: 512
                 nullable: true
                 type: string
+              spentConfirmation:
+                description: The annotation `kvorum.dev/confirm-empty-cluster`, if
+                  the cluster has had a quorum since it was set. It counts again once
+                  you have removed it and set it anew.
+                nullable: true
+                properties:
+                  removed:
+                    description: Whether the annotation has been removed or changed
+                      since.
+                    type: boolean
+                  value:
+                    description: The value of the annotation.
+                    maxLength: 1024
+                    type: string
+                required:
+                - value
+                type: object
               storage:
                 description: Data size and space quota of the fullest member. Updated
                   when the size has changed by 1% of the quota; the metrics have exact
