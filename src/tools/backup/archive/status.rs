@@ -84,7 +84,13 @@ impl Monitor {
     pub(super) fn start_chain(&self, chain: &str, revision: i64) {
         self.state.send_modify(|state| {
             let (window, gaps) = (state.window(), take(&mut state.gaps));
-            *state = State { chain: chain.to_owned(), window, gaps, ..State::default() };
+            // A chain that is continued after a lost connection still has its history.
+            let (history, unrelated) = if state.chain == chain {
+                (take(&mut state.history), state.unrelated.take())
+            } else {
+                (String::new(), None)
+            };
+            *state = State { chain: chain.to_owned(), window, gaps, history, unrelated, ..State::default() };
         });
         self.log(ArchiveEvent::Started { chain, revision });
     }
@@ -144,5 +150,21 @@ impl Monitor {
             }
             state.errors.extend(error.map(|error| (activity, error)));
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_history_is_known_until_another_chain_starts() {
+        let monitor = Monitor::new(|_| {});
+        monitor.start_chain("first", 1);
+        monitor.set_history("b182", UnrelatedHistories::default());
+        monitor.start_chain("first", 7);
+        assert_eq!(monitor.status().history, "b182");
+        monitor.start_chain("second", 9);
+        assert_eq!(monitor.status().history, "");
     }
 }
