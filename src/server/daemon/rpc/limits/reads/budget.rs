@@ -254,7 +254,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_waiter_evicts_only_as_much_as_it_needs() {
-        let budget = ResponseBudget::new(Some(16 * MIB), Duration::from_millis(1));
+        let budget = ResponseBudget::new(Some(16 * MIB), Duration::ZERO);
         let held = [1, 2].map(|value| budget.try_reserve(8 * MIB).unwrap().hold(value));
         assert!(budget.try_reserve(SMALL_BYTES).is_some());
         budget.reserve(MIB).await;
