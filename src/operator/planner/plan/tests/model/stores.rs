@@ -316,12 +316,22 @@ impl Namespace {
     }
 
     /// Returns false if the API server rejects the command.
-    pub(in crate::plan::tests) fn paste(&mut self, command: &str) -> bool {
+    pub(in crate::plan::tests) fn paste(&mut self, commands: &str) -> bool {
+        commands.split(" && ").all(|command| self.run_command(command))
+    }
+
+    fn run_command(&mut self, command: &str) -> bool {
         let words: Vec<_> = command.strip_suffix(" -n prod").unwrap().split(' ').collect();
         let patch = |quoted: &str| serde_json::from_str::<Value>(quoted.trim_matches('\'')).unwrap();
         match words[1..] {
-            ["annotate", "kvc", "db", annotation, "--overwrite"] => match annotation.split_once('=').unwrap()
-            {
+            ["annotate", "kvc", "db", removal] if removal.strip_suffix('-') == Some(CONFIRM_EMPTY) => {
+                self.world.confirmed.empty = None;
+            }
+            ["wait", "kvc/db", "--for=jsonpath='{.status.spentConfirmation.removed}'=true"] => {
+                self.reconcile(true);
+                return self.world.status.spent_confirmation.as_ref().is_some_and(|spent| spent.removed);
+            }
+            ["annotate", "kvc", "db", annotation, ..] => match annotation.split_once('=').unwrap() {
                 (CONFIRM, token) => {
                     self.has_confirmed |= token.starts_with("empty-");
                     self.world.confirmed.token = Some(token.to_owned());
