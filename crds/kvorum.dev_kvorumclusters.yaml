@@ -6120,6 +6120,52 @@ spec:
                 maxLength: 64
                 nullable: true
                 type: string
+              facts:
+                description: What the operator remembers for its own decisions. Use the conditions in automation.
+                nullable: true
+                properties:
+                  dataDisputed:
+                    description: Members hold different data, and no majority agrees.
+                    type: boolean
+                  hibernated:
+                    description: All members have stopped for `spec.hibernate`.
+                    type: boolean
+                  idleSince:
+                    description: Since when the operator has had nothing to do.
+                    format: date-time
+                    nullable: true
+                    type: string
+                  oldMembers:
+                    description: The members that run Kvorum 0.4 or older.
+                    items:
+                      maxLength: 253
+                      type: string
+                    maxItems: 64
+                    type: array
+                  refusedSince:
+                    description: Since when an initial member has refused to bootstrap.
+                    format: date-time
+                    nullable: true
+                    type: string
+                  serving:
+                    description: The members have a quorum, and wait for no restore or migration.
+                    type: boolean
+                  startFailing:
+                    description: The Pod of a member cannot start.
+                    type: boolean
+                  tenantsInherited:
+                    description: The data has tenants that the spec has never declared.
+                    type: boolean
+                  tenantsManaged:
+                    description: The cluster may have tenants that the operator has set.
+                    type: boolean
+                  tlsEnforced:
+                    description: All members require TLS, and no change of that is in progress.
+                    type: boolean
+                  updateHalted:
+                    description: A rolling update is halted.
+                    type: boolean
+                type: object
               featureLevel:
                 description: Feature level of the cluster. Level 1 needs Kvorum 0.2 or later, 2 needs 0.3, 3 needs 0.4, and 4 needs 0.5.
                 format: int32
@@ -7721,7 +7767,7 @@ spec:
                 nullable: true
                 type: string
               spentConfirmation:
-                description: The annotation `kvorum.dev/confirm-empty-cluster`, if the cluster has had a quorum since it was set. It counts again once you have removed it and set it anew.
+                description: The annotation `kvorum.dev/confirm-empty-cluster`, if the cluster has had a quorum since it was set. It counts again once you have removed it and set it again.
                 nullable: true
                 properties:
                   removed:

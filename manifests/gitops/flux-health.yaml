@@ -13,8 +13,8 @@ spec:
         (c.type == 'DataImported' && c.status == 'False' && c.reason in ['AwaitingPromotion', 'Forwarding', 'PromotionRefused',
         'ExistingDataKept', 'NewerBackupExists', 'SourceCorrupt', 'SourceInvalid', 'TargetInGap', 'AmbiguousHistory', 'RiskNotAccepted']) ||
         (c.type == 'Ready' && c.reason == 'AwaitingConfirmation') ||
-        (c.type == 'Degraded' && c.reason in ['DataLost', 'CopiedVolumes', 'Abandoned', 'ProtectionOmitted',
-        'CutOverBeforePromotion', 'StandbyAbandoned'])))
+        (c.type == 'Degraded' && c.reason in ['DataLost', 'ProtectionOmitted']) ||
+        (c.type == 'Degraded' && c.reason in ['CopiedVolumes', 'Abandoned', 'CutOverBeforePromotion', 'StandbyAbandoned'])))
       current: >-
         has(status.phase) && has(status.conditions) &&
         !(has(status.migration) && status.conditions.exists(c, c.type == 'DataImported' && c.status == 'False')) &&

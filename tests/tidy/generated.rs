@@ -46,6 +46,19 @@ fn install_yaml_matches_the_chart() {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
+#[test]
+fn the_health_checks_of_flux_list_the_holds() {
+    const START: &str = "(c.type == 'Degraded' && c.reason in [";
+    let reasons = kvorum_planner::hold::Hold::IN_ANY_PHASE.map(|reason| format!("'{reason:?}'"));
+    for file in ["flux-health.yaml", "helmrelease.yaml"] {
+        let path = root().join("manifests/gitops").join(file);
+        let text = fs::read_to_string(&path).expect("the file exists");
+        let (before, rest) = text.split_once(START).expect("the first such list has the holds");
+        let (_, after) = rest.split_once(']').expect("the list ends");
+        compare(&path, &format!("{before}{START}{}]{after}", reasons.join(", ")));
+    }
+}
+
 /// Returns the objects of one kind in install.yaml.
 fn installed(kind: &str) -> Vec<Value> {
     let text = fs::read_to_string(root().join("manifests/install.yaml")).expect("the file exists");

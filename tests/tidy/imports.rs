@@ -197,8 +197,9 @@ fn decisions_read_the_last_status_only_through_the_memory() {
     let mut readers = Vec::new();
     for file in source::all() {
         let Some(path) = file.path.strip_prefix(PLANNER) else { continue };
-        // `report` derives the next status from the last one.
-        let may_read = path == "observed/memory.rs" || path.starts_with("report/");
+        // `report` and each `status.rs` derive the next status from the last one.
+        let may_read =
+            path == "observed/memory.rs" || path.starts_with("report/") || path.ends_with("/status.rs");
         let is_read = |line: &String| line.contains("last_status") && !line.contains("last_status: ");
         if !may_read && file.code.iter().any(is_read) {
             readers.push(file.path);

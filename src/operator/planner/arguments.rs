@@ -96,6 +96,8 @@ fn advertises_https(start_options: &StartOptions) -> bool {
     }
 }
 
+const DEFAULT_COMPACTION: &str = "kvorum-default-compaction-min-retention";
+
 /// Returns a member's environment. As with flags, a setting in `spec.pod` overrides the operator's.
 ///
 /// These settings are variables because an image's release is unknown until it runs. An older release ignores an
@@ -110,7 +112,7 @@ pub fn environment(spec: &KvorumClusterSpec) -> Vec<EnvVar> {
             spec.auto_compaction.min_retention.as_deref().map(GoDuration::days_to_hours),
         ),
         // This is no `Settings` field, so it restarts no Pod.
-        ("kvorum-default-compaction-min-retention", has_default_min_retention(spec).then(|| "5m".to_owned())),
+        (DEFAULT_COMPACTION, has_default_min_retention(spec).then(|| "5m".to_owned())),
         ("kvorum-audit-log", spec.audit_log.then(|| "stdout".to_owned())),
         ("kvorum-strict-peer-urls", has_own_urls.then(|| "true".to_owned())),
         ("kvorum-wait-until-added", Some("true".to_owned())),
@@ -122,6 +124,11 @@ pub fn environment(spec: &KvorumClusterSpec) -> Vec<EnvVar> {
         value_from: None,
     });
     variables.chain(spec.pod.env.iter().cloned()).collect()
+}
+
+/// Returns whether a member with this variable compacts its history near a limit by default.
+pub fn is_default_compaction(variable: &EnvVar) -> bool {
+    is_variable(variable, DEFAULT_COMPACTION)
 }
 
 pub(crate) fn has_default_min_retention(spec: &KvorumClusterSpec) -> bool {

@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use kvorum_api::{Condition, ConditionReason, ConditionStatus};
+use kvorum_api::{Condition, ConditionReason, ConditionStatus, ConditionType};
 
 /// The schema's limit for the texts in a cluster's status, apart from its conditions.
 const TEXT_CHARACTERS_MAX: usize = 1024;
@@ -64,6 +64,20 @@ impl Verdict {
 impl From<&Condition> for Verdict {
     fn from(condition: &Condition) -> Self {
         Self::new(condition.status, condition.reason, &condition.message)
+    }
+}
+
+/// The conditions of a published status.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Conditions<'a>(pub(crate) &'a [Condition]);
+
+impl<'a> Conditions<'a> {
+    pub(crate) fn get(self, kind: ConditionType) -> Option<&'a Condition> {
+        self.0.iter().find(|condition| condition.kind == kind)
+    }
+
+    pub(crate) fn if_true(self, kind: ConditionType) -> Option<&'a Condition> {
+        self.get(kind).filter(|condition| condition.status == ConditionStatus::True)
     }
 }
 

@@ -28,6 +28,8 @@ pub enum Scope {
     Bootstrap,
     /// The start of members on existing volumes. The status does not take their cluster ID.
     Volumes,
+    /// The end of a quorum loss that no volume has survived.
+    Recovery,
     /// Everything, as with `spec.paused`.
     Cluster,
 }
@@ -40,6 +42,11 @@ impl Hold {
         ConditionReason::StoreUnreadable,
         ConditionReason::RestorePointDiffers,
     ];
+
+    /// The reasons of the holds that only the user can end, and that leave the phase to other work. The health checks
+    /// for Flux are generated from this list. They recognize every other hold by the phase `Refused`.
+    pub const IN_ANY_PHASE: [ConditionReason; 2] =
+        [ConditionReason::DataLost, ConditionReason::ProtectionOmitted];
 
     pub(crate) fn new(
         scope: Scope,
@@ -54,7 +61,13 @@ impl Hold {
     /// Returns `None` if the phase follows the other work. GitOps tools take `Refused` for a failure.
     pub(crate) fn phase(&self) -> Option<Phase> {
         match self.scope {
-            Scope::Section => None,
+            Scope::Section | Scope::Recovery => {
+                debug_assert!(
+                    Self::IN_ANY_PHASE.contains(&self.reason),
+                    "GitOps tools would wait for {self:?}"
+                );
+                None
+            }
             // The operator reads the store again, so this hold can end without an edit.
             Scope::Bootstrap if self.reason == ConditionReason::StoreUnreadable => None,
             Scope::Bootstrap | Scope::Volumes | Scope::Cluster => Some(Phase::Refused),

@@ -77,7 +77,7 @@ pub(crate) fn is_old_release(release: Release) -> bool {
 }
 
 impl OldMembers<'_> {
-    /// Returns the entry of `status.pendingChanges`. It is also the guard's memory.
+    /// Returns the entry of `status.pendingChanges`.
     pub(crate) fn pending_change(&self, observed: &Observed) -> PendingChange {
         let wanted = self
             .requested_image(observed)
@@ -144,8 +144,5 @@ fn refuses_old(observed: &Observed, name: &MemberName) -> bool {
 }
 
 fn is_listed(observed: &Observed, name: &MemberName) -> bool {
-    let mut changes = observed.memory().pending_changes.iter();
-    changes.any(|change| {
-        change.field == FIELD && change.because.is_some() && change.members.contains(&name.to_string())
-    })
+    observed.facts().old_members.contains(&name.to_string())
 }

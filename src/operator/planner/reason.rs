@@ -38,8 +38,6 @@ pub enum Reason {
     InitialMemberNodeGone { member: MemberName, node: String },
     /// A volume was lost during bootstrap, which starts over with a new discovery token.
     RetryBootstrap { member: MemberName, attempt: u32 },
-    /// The volumes of a bootstrapped cluster are missing, empty or corrupt.
-    DataLost { members: Vec<String>, voters: usize },
     /// The discovery service is no longer needed.
     DiscoveryOver,
     /// A quorum of the volumes of a previous cluster with this name exists.
@@ -285,12 +283,6 @@ impl fmt::Display for Reason {
                 f,
                 "{member} lost its volume during bootstrap; restarting with a new discovery token \
                  (attempt {attempt})"
-            ),
-            Self::DataLost { members, voters } => write!(
-                f,
-                "data lost: the volumes of {} are missing, empty or corrupt (cluster size {voters}); \
-                 refusing to bootstrap an empty cluster",
-                members.join(", ")
             ),
             Self::DiscoveryOver => f.write_str("bootstrap is complete"),
             Self::Adopt { members } => {

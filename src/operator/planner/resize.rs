@@ -18,7 +18,7 @@ fn claims(observed: &Observed) -> impl Iterator<Item = &Claim> {
 /// reached it, and a shrink counts only if the data fits.
 pub(crate) fn proven_size(observed: &Observed) -> Option<String> {
     let declared = observed.declared_storage?;
-    let desired = bytes(&observed.spec.storage.size)?;
+    let desired = bytes(&observed.grown_spec().storage.size)?;
     let proven = match shrink_blocker(observed) {
         Some(_) => {
             claims(observed).filter_map(|claim| Some(claim.capacity_bytes?.min(claim.requested_bytes))).max()
@@ -51,7 +51,7 @@ pub(crate) fn shrink_blocker(observed: &Observed) -> Option<String> {
     if !is_shrinking(observed) {
         return None;
     }
-    let declared = observed.spec.storage.quota.as_deref().and_then(bytes).map(|quota| quota as u64);
+    let declared = observed.grown_spec().storage.quota.as_deref().and_then(bytes).map(|quota| quota as u64);
     let quota = declared.unwrap_or(observed.declared_storage?.default_quota_bytes);
     let Some(used) = limits::used(observed, Kind::Quota) else { return Some(UNKNOWN_USE.to_owned()) };
     if fits(used, quota, FITS_PERCENT) {

@@ -137,7 +137,7 @@ impl<P: Platform> Reconciler<P> {
         let planned = self.plan_from_current_state(&mut secrets).await?;
         let (planned, sync) = self.sync_owned_resources(planned, &mut secrets).await?;
         let transfers = Transfers::decide(&planned.observed);
-        let report = self.publish(&planned, &transfers).await?;
+        let report = Box::pin(self.publish(&planned, &transfers)).await?;
         let (failure, check_again_after) = Box::pin(self.act(&planned, transfers)).await;
         let Planned { observed, plan, .. } = *planned;
         Ok(Reconciliation {

@@ -90,10 +90,15 @@ impl<'a> Assessment<'a> {
         !is_set(&self.observed.spec, section) && self.protections().omitted.contains(&section)
     }
 
+    pub(crate) fn omits_more_than_policies(&self) -> bool {
+        self.omits(Protection::Auth) || self.omits(Protection::Tls)
+    }
+
     /// Returns whether an omitted section stops all work, and not only its own sync.
     ///
     /// - `tls` is omitted. No member can start without its settings.
     /// - Any section is omitted before the resource has adopted its volumes. There is nothing yet to leave as it is.
+    ///   After a confirmed empty start, the NetworkPolicies of the lost cluster still exist.
     /// - `auth` is omitted during a restore. The backup brings other users, and only `auth` says which may stay.
     pub(crate) fn is_held_by_omission(&self) -> bool {
         let observed = self.observed;
@@ -102,8 +107,13 @@ impl<'a> Assessment<'a> {
             Some(current) => matches!(current.phase, InPlacePhase::Stopping | InPlacePhase::Restoring),
             None => observed.recorded_restore().is_pending,
         };
+        let keeps_policies = || {
+            observed.confirmed.empty.is_some()
+                && observed.memory().protections.iter().any(|name| name == Protection::NetworkPolicy.name())
+                && !self.omits_more_than_policies()
+        };
         omitted.contains(&Protection::Tls)
-            || (!omitted.is_empty() && !is_established(observed))
+            || (!omitted.is_empty() && !is_established(observed) && !keeps_policies())
             || (omitted.contains(&Protection::Auth) && is_restoring())
     }
 

@@ -12,7 +12,7 @@ use super::{
     password_ref, root_user, spec_needs_credentials, user_secret_name,
 };
 use crate::assess::assess;
-use crate::condition::Verdict;
+use crate::condition::{Conditions, Verdict};
 use crate::observed::{Member, Observed};
 
 /// The schema's limit on the users and on the roles in `status.auth`.
@@ -135,7 +135,7 @@ fn progress(observed: &Observed) -> Verdict {
             .map_or_else(|| enforced(observed, store), |change| pending(&change.to_string()));
     }
     // An operator restart or a leader election does not disable auth, so the last result stands.
-    let previous = observed.memory().conditions.if_true(ConditionType::AuthReady);
+    let previous = Conditions(&observed.last_status.conditions).if_true(ConditionType::AuthReady);
     let previous = previous.filter(|condition| condition.observed_generation == observed.generation);
     match (observed.auth.enabled, previous) {
         (Some(false), _) => pending("enable authentication"),

@@ -89,7 +89,7 @@ fn reconcile(observed: &mut Observed) -> (Step, Report) {
 
 fn ready_reason(observed: &mut Observed) -> ConditionReason {
     reconcile(observed);
-    observed.memory().conditions.get(ConditionType::Ready).unwrap().reason
+    crate::condition::Conditions(&observed.last_status.conditions).get(ConditionType::Ready).unwrap().reason
 }
 
 #[test]

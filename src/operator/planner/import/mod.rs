@@ -28,8 +28,8 @@ mod tests;
 use jiff::SignedDuration;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kvorum_api::{
-    ConditionReason, ConditionType, ImportPhase, ImportStatus, MigrateBootstrap, MigrationAction,
-    MigrationStatus, MigrationStep, PendingConfirmation, RestoreBootstrap,
+    ConditionReason, ImportPhase, ImportStatus, MigrateBootstrap, MigrationAction, MigrationStatus,
+    MigrationStep, PendingConfirmation, RestoreBootstrap,
 };
 use kvorum_core::transfer::RestoreResult;
 use kvorum_core::transfer::migration::MigrationPhase;
@@ -63,8 +63,16 @@ impl Observed {
 
     /// Returns whether the members may be in standby. Without a source or a record, that is only known once they serve.
     pub fn may_be_standby(&self) -> bool {
-        let has_served = self.memory().conditions.if_true(ConditionType::Available).is_some();
-        assess(self).origin().imports_data() || !has_served || self.recorded_restore().is_pending
+        assess(self).origin().imports_data() || !self.facts().serving || self.recorded_restore().is_pending
+    }
+
+    /// Returns whether the members have a quorum, and are known not to be in standby.
+    pub(crate) fn serves_clients(&self) -> bool {
+        self.list().is_some()
+            && self.import.read_error.is_none()
+            && !self.awaits_import()
+            && !record::for_members(self).is_pending
+            && !record::is_abandoned_standby(self)
     }
 
     /// Returns whether the bootstrap grants may be issued next. A schedule that was created a moment ago counts then.

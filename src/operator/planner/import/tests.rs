@@ -724,9 +724,7 @@ fn a_cut_over_before_the_promotion_is_degraded() {
     let mut degraded = |is_cut_over| {
         observed.is_cut_over = is_cut_over;
         reconcile(&mut observed);
-        observed
-            .memory()
-            .conditions
+        crate::condition::Conditions(&observed.last_status.conditions)
             .if_true(kvorum_api::ConditionType::Degraded)
             .map(|degraded| degraded.reason)
     };

@@ -1,6 +1,6 @@
 //! Finds the reasons to refuse a restore in place. All but `late_question` are known before any member stops.
 
-use kvorum_api::{ConditionReason, Phase};
+use kvorum_api::ConditionReason;
 use kvorum_core::feature::FeatureLevel;
 
 use crate::arguments::names;
@@ -19,7 +19,7 @@ const CONFIRM_AGAIN: &str = ". Then confirm again";
 /// Returns why the old members must not be stopped.
 pub(super) fn blocker(observed: &Observed) -> Option<String> {
     let level = [cluster_level(observed), requested_level(&observed.spec)];
-    let is_halted = observed.memory().phase == Some(Phase::Halted) && observed.list().is_some();
+    let is_halted = observed.facts().update_halted && observed.list().is_some();
     let lowers = observed.spec.recovery.restore.as_ref().is_some_and(|request| request.lower_revisions);
     let blockers = [
         (observed.spec.paused, "spec.paused is true; set it to false"),
@@ -108,7 +108,7 @@ pub(super) fn exceeds_quota(
         );
     };
     let reported = observed.memory().storage.map(|storage| storage.quota_bytes);
-    let declared = observed.spec.storage.quota.as_deref().and_then(bytes).map(|quota| quota as i64);
+    let declared = observed.grown_spec().storage.quota.as_deref().and_then(bytes).map(|quota| quota as i64);
     let quota = match names(&observed.spec, &["quota-backend-bytes"]) {
         true => reported,
         false => declared.or(admission.quota_bytes.and_then(|quota| quota.try_into().ok())).or(reported),

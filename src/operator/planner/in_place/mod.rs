@@ -227,8 +227,7 @@ fn verify(observed: &Observed, current: CurrentRestore, actions: &mut Vec<Action
                 .map_or(Ok(()), Err)?;
             if let Some(cause) = crate::plan::unproven_settings(observed) {
                 // A rolling update that makes progress soon settles the question.
-                let is_stuck = observed.memory().conditions.has_reason(ConditionReason::MemberCannotStart);
-                return if is_stuck || observed.now >= deadline {
+                return if observed.facts().start_failing || observed.now >= deadline {
                     Err(cause)
                 } else {
                     Ok(Next::Continue(current))

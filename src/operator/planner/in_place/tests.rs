@@ -130,7 +130,8 @@ impl Cluster {
     }
 
     fn ready(&self) -> (ConditionStatus, ConditionReason) {
-        let ready = self.0.memory().conditions.get(ConditionType::Ready).unwrap();
+        let ready =
+            crate::condition::Conditions(&self.0.last_status.conditions).get(ConditionType::Ready).unwrap();
         (ready.status, ready.reason)
     }
 

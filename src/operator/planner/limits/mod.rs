@@ -52,7 +52,8 @@ pub(crate) struct HeldChange {
 }
 
 pub(crate) fn stage(observed: &Observed) -> Staged {
-    let mut staged = Staged { spec: observed.spec.clone(), kept_quota_bytes: None, held: Vec::new() };
+    let mut staged =
+        Staged { spec: observed.grown_spec().into_owned(), kept_quota_bytes: None, held: Vec::new() };
     for kind in [Kind::Quota, Kind::Memory] {
         let Some(desired) = desired(observed, kind) else { continue };
         let used = used(observed, kind);
@@ -87,7 +88,7 @@ pub(crate) fn decides_alike(observed: &Observed, kind: Kind, sizes: [i64; 2]) ->
 fn desired(observed: &Observed, kind: Kind) -> Option<Setting> {
     let bytes = observed.declared_storage.map_or(DEFAULT_QUOTA_BYTES, |volume| volume.default_quota_bytes);
     let default = (kind == Kind::Quota).then_some(Setting { field: QUOTA_FIELD, text: None, bytes });
-    kind.read(&observed.spec).filter(|setting| has_effect(observed, setting)).or(default)
+    kind.read(&observed.grown_spec()).filter(|setting| has_effect(observed, setting)).or(default)
 }
 
 /// Returns the highest running limit if `desired` must wait.

@@ -4,17 +4,22 @@
 //! is for users. [`Memory`] is the part that decisions read, and a tidy test keeps them from reading any other. The
 //! model checker treats two states as equal by this type, so a new field does not compile until it is handled there.
 //!
+//! The phase, the conditions and all messages exist for display. If a decision needs what one of them shows, the report
+//! also records that in `status.facts`.
+//!
 //! The status can be lost, or be restored from an old backup. What must survive that is also on the volumes.
+
+use std::borrow::Cow;
 
 use jiff::Timestamp;
 use kvorum_api::{
-    AuthStatus, AutoGrowStatus, Condition, ConditionReason, ConditionStatus, ConditionType, DefaultTls,
-    DisabledProtection, Founding, ImportStatus, InPlaceRestoreStatus, KvorumClusterStatus, LeaderMove,
-    MemberRole, MemberStatus, MemoryStatus, MigrationStatus, Operation, OperationKind, PendingChange,
-    PendingConfirmation, Phase, RecoveryStatus, Replaced, SpentConfirmation, StorageStatus, TimingStatus,
+    AuthStatus, AutoGrowStatus, DefaultTls, DisabledProtection, Facts, Founding, ImportStatus,
+    InPlaceRestoreStatus, KvorumClusterStatus, LeaderMove, MemberRole, MemberStatus, MemoryStatus,
+    MigrationStatus, Operation, OperationKind, PendingConfirmation, RecoveryStatus, Replaced,
+    SpentConfirmation, StorageStatus, TimingStatus,
 };
 
-use super::Observed;
+use super::{Observed, upgrade};
 use crate::names::MemberName;
 
 /// The part of the last status that decisions read.
@@ -40,15 +45,12 @@ pub struct Memory<'a> {
     pub rebalance_retry_time: Option<Timestamp>,
 
     // What the operator was doing.
-    pub phase: Option<Phase>,
     /// The operation of the last step.
     pub operation: Option<&'a Operation>,
     /// The operation that has begun and not ended. It lasts through other steps, such as the restart of a member.
     pub open_operation: Option<OperationKind>,
     /// Whether this resource has ever begun an operation.
     pub has_history: bool,
-    pub conditions: RememberedConditions<'a>,
-    pub pending_changes: &'a [PendingChange],
     pub pending_confirmation: Option<&'a PendingConfirmation>,
     pub spent_confirmation: Option<&'a SpentConfirmation>,
     /// Whether this resource has published a status.
@@ -90,12 +92,9 @@ impl<'a> Memory<'a> {
             recovery: status.recovery.as_ref(),
             leader_move: status.leader_move.as_ref(),
             rebalance_retry_time: status.rebalance_retry_time.as_ref().map(|time| time.0),
-            phase: status.phase,
             operation: status.operation.as_ref(),
             open_operation: status.history.first().filter(|last| last.ended.is_none()).map(|last| last.kind),
             has_history: !status.history.is_empty(),
-            conditions: RememberedConditions(&status.conditions),
-            pending_changes: &status.pending_changes,
             pending_confirmation: status.pending_confirmation.as_ref(),
             spent_confirmation: status.spent_confirmation.as_ref(),
             is_published: status.observed_generation > 0,
@@ -168,31 +167,14 @@ impl<'a> RememberedMembers<'a> {
     }
 }
 
-#[derive(Clone, Copy, Debug)]
-pub struct RememberedConditions<'a>(&'a [Condition]);
-
-impl<'a> RememberedConditions<'a> {
-    pub(crate) fn get(self, kind: ConditionType) -> Option<&'a Condition> {
-        self.0.iter().find(|condition| condition.kind == kind)
-    }
-
-    pub(crate) fn if_true(self, kind: ConditionType) -> Option<&'a Condition> {
-        self.get(kind).filter(|condition| condition.status == ConditionStatus::True)
-    }
-
-    pub(crate) fn has_reason(self, reason: ConditionReason) -> bool {
-        self.0.iter().any(|condition| condition.reason == reason)
-    }
-
-    /// Returns the condition that says that members hold different data and no majority agrees.
-    pub(crate) fn dispute(self) -> Option<&'a Condition> {
-        self.get(ConditionType::DataDiffers)
-            .filter(|condition| condition.reason == ConditionReason::NoMajority)
-    }
-}
-
 impl Observed {
     pub fn memory(&self) -> Memory<'_> {
         Memory::of(&self.last_status)
+    }
+
+    /// Returns what earlier reconciles have found. The model checker does not tell states apart by these.
+    pub(crate) fn facts(&self) -> Cow<'_, Facts> {
+        let status = &self.last_status;
+        status.facts.as_ref().map_or_else(|| Cow::Owned(upgrade::facts_of(status)), Cow::Borrowed)
     }
 }

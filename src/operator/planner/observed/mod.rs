@@ -22,6 +22,7 @@ pub(crate) mod membership;
 pub(crate) mod tenants;
 pub(crate) mod tls;
 mod topology;
+mod upgrade;
 mod volume;
 
 use std::collections::BTreeMap;
@@ -43,7 +44,7 @@ use self::import::ImportView;
 pub use self::member::Member;
 #[cfg(test)]
 pub(crate) use self::memory::RememberedMember;
-pub use self::memory::{Memory, RememberedConditions, RememberedMembers};
+pub use self::memory::{Memory, RememberedMembers};
 pub use self::peers::{Agreement, Compared, Links, Measured};
 pub use self::pod::{FileRestore, MemberPod, PodState};
 pub use self::probe::{Probe, ProbeError, ProbeErrorKind};
@@ -54,8 +55,8 @@ pub use self::restore::RestoreRecord;
 pub use self::state::{Guard, MemberSpace, MemberState, Repair};
 use self::tls::TlsView;
 pub use self::topology::{Avoid, Nodes, Topology};
-pub use self::volume::DeclaredStorage;
 pub use self::volume::{Claim, Growth, Node, ProtectionRecord, Volume, VolumeAnnotations, VolumeState};
+pub use self::volume::{ClaimSizes, DeclaredStorage};
 use crate::names::{Addressing, CONFIRM, CONFIRM_EMPTY, CONFIRM_RECOVERY, MemberName, with_scheme};
 
 /// A member's first measurements are too slow, because it has just started.
@@ -116,6 +117,8 @@ pub struct Observed {
     pub schedules: Result<Vec<Schedule>, String>,
     /// The sizes that the platform derives from the stored `spec.storage`. `None` if it has no PVCs.
     pub declared_storage: Option<DeclaredStorage>,
+    /// The sizes of the PVCs in use. They are zero on a platform without PVCs.
+    pub claim_sizes: ClaimSizes,
 
     // From the members.
     /// The leader's connections, if it reported them.
@@ -197,6 +200,7 @@ impl Observed {
             largest_prefixes: Default::default(),
             tenants: Default::default(),
             declared_storage: None,
+            claim_sizes: ClaimSizes::default(),
             links: Default::default(),
             measured: Default::default(),
             restart: None,
@@ -237,7 +241,7 @@ impl Observed {
     pub fn data_are_disputed(&self) -> bool {
         match &self.compared {
             Some(compared) => compared.agreement == Agreement::NoMajority,
-            None => self.memory().conditions.dispute().is_some(),
+            None => self.facts().data_disputed,
         }
     }
 

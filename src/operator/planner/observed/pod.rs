@@ -11,6 +11,8 @@ pub struct MemberPod {
     pub has_restarted: bool,
     /// The settings that it was started with.
     pub settings: Settings,
+    /// It was started with the operator's default for `minRetention`, which a Pod from an operator of 0.7 lacks.
+    pub has_default_compaction: bool,
     /// It runs in inspect-only mode.
     pub is_inspect_only: bool,
     /// The URL at which the operator reaches its client port. `None` while it stops, because a response would

@@ -43,6 +43,15 @@ pub struct Claim {
     pub shrunk_to_bytes: Option<u64>,
 }
 
+/// The sizes that show how far the volumes have grown if the status is lost.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct ClaimSizes {
+    /// The largest request of a bound PVC, in bytes.
+    pub requested: f64,
+    /// The capacity of the smallest PVC, in bytes.
+    pub capacity: f64,
+}
+
 /// `spec.storage` before automatic growth.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DeclaredStorage {

@@ -50,7 +50,11 @@ pub(super) fn wait(
 /// Returns a plan that waits for the user's answer.
 pub(super) fn ask(hold: Hold) -> Plan {
     let waiting_on = Some(hold.advice.clone().into());
-    let operation = (hold.scope == Scope::Bootstrap).then_some(OperationKind::Form);
+    let operation = match hold.scope {
+        Scope::Bootstrap => Some(OperationKind::Form),
+        Scope::Recovery => Some(OperationKind::Recover),
+        Scope::Section | Scope::Volumes | Scope::Cluster => None,
+    };
     Plan {
         check_again_after: CHECK_HELD_AFTER,
         ..wait(Reason::Held(Box::new(hold)), waiting_on, operation, None)

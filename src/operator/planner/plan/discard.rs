@@ -18,8 +18,10 @@ use crate::step::{Basis, Plan, Step};
 
 /// Retires the volumes, and then stops the Pods. The last plan makes the status forget the cluster.
 pub(super) fn plan(observed: &Observed, is_lost: bool) -> Option<Plan> {
-    // The new cluster could not apply a section that the spec omits.
-    if let Some(hold) = protection::hold(observed) {
+    // The new cluster could not apply a section that the spec omits. Only the NetworkPolicies outlive the data.
+    if assess(observed).omits_more_than_policies()
+        && let Some(hold) = protection::hold(observed)
+    {
         return Some(ask(Hold { scope: Scope::Cluster, ..hold }));
     }
     let reason = Reason::BeginEmpty { cluster: observed.cluster_id()?, is_lost };

@@ -6,7 +6,7 @@
 //! During hibernation, no timer runs for the failure of a member or for the loss of the quorum.
 
 use jiff::SignedDuration;
-use kvorum_api::{OperationKind, Phase};
+use kvorum_api::OperationKind;
 
 use super::action::{act, idle, wait};
 use super::safety;
@@ -84,7 +84,7 @@ pub(super) fn explain_waking(observed: &Observed, plan: Plan) -> Plan {
             || observed.now.duration_since(start.0) < WAKES_WITHIN.max(observed.read_time())
     });
     let has_adopted = !memory.has_history && memory.was_doing(OperationKind::Maintain);
-    let was_stopped = memory.phase == Some(Phase::Hibernated) || has_adopted;
+    let was_stopped = observed.facts().hibernated || has_adopted;
     let has_generic_reason = matches!(
         plan.reason,
         Reason::MemberWithoutPod { .. } | Reason::PodTerminated { .. } | Reason::QuorumLost { .. }

@@ -1,13 +1,13 @@
 //! Moves the leadership to `spec.leader.preferredZones`.
 //!
-//! This rule has the lowest priority, and needs a cluster that has been ready for a minute. If the leadership keeps leaving
+//! This rule has the lowest priority, and needs a cluster that has been idle for a minute. If the leadership keeps leaving
 //! the zone, the delay between transfers doubles from five minutes to a day.
 
 use std::collections::BTreeSet;
 
 use jiff::SignedDuration;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use kvorum_api::{ConditionType, LeaderMove};
+use kvorum_api::LeaderMove;
 
 use super::action::idle;
 use crate::observed::membership::{ListedMember, Membership};
@@ -15,7 +15,7 @@ use crate::observed::{MemberPod, Observed, Topology};
 use crate::reason::Reason;
 use crate::step::{Plan, Step};
 
-const READY_FOR: SignedDuration = SignedDuration::from_mins(1);
+const IDLE_FOR: SignedDuration = SignedDuration::from_mins(1);
 const DELAY_SECONDS_MIN: i32 = 300;
 const DELAY_SECONDS_MAX: i32 = 86_400;
 /// The delay returns to its minimum if no transfer is needed for this long after the delay has passed.
@@ -26,8 +26,7 @@ pub(super) fn plan(membership: &Membership<'_>) -> Option<Plan> {
     let observed = membership.observed;
     let leader = membership.leader()?;
     let zones = &observed.spec.leader.as_ref()?.preferred_zones;
-    let ready = observed.memory().conditions.if_true(ConditionType::Ready)?;
-    let is_stable = observed.now >= ready.last_transition_time.0 + READY_FOR;
+    let is_stable = observed.now >= observed.facts().idle_since.as_ref()?.0 + IDLE_FOR;
     if !is_stable || observed.memory().leader_move.is_some_and(|last| seconds_since_due(observed, last) < 0) {
         return None;
     }

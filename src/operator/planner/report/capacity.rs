@@ -156,7 +156,7 @@ fn rejects_puts(observed: &Observed) -> bool {
 
 /// Returns whether the volumes are large enough for twice the quota in the spec.
 fn fits_twice(observed: &Observed, quota_bytes: i64) -> bool {
-    observed.spec.storage.quota.is_some()
+    observed.grown_spec().storage.quota.is_some()
         && observed
             .declared_storage
             .is_some_and(|volume| quota_bytes.unsigned_abs() <= volume.default_quota_bytes / 2)
@@ -170,6 +170,7 @@ fn compacts(observed: &Observed) -> bool {
 fn compacts_early_by_default(observed: &Observed) -> bool {
     has_default_min_retention(&observed.spec)
         && has_default_release(observed)
+        && observed.member_pods().all(|(_, pod)| pod.has_default_compaction)
         && cluster_level(observed) >= Some(EARLY_COMPACTION_LEVEL)
 }
 

@@ -9,11 +9,11 @@ use kvorum_api::{
 use super::outcome::{Outcome, Transfers};
 use super::{data, diagnosis, feature_level, network, placement, rollout, volume_health};
 use crate::condition::{Verdict, transition_time};
-use crate::hold::Hold;
+use crate::hold::{Hold, Scope};
 use crate::names::REPLACE;
 use crate::names::SERVICE_ALIAS;
 use crate::observed::membership::{ListedMember, Membership};
-use crate::observed::{Memory, Observed, PodState, Volume};
+use crate::observed::{Observed, PodState, Volume};
 use crate::reason::{Reason, RecoveryStage, WaitingOn};
 use crate::step::Plan;
 
@@ -121,8 +121,8 @@ pub(super) fn conditions(
 
 /// Returns the conditions of a cluster that cannot be observed. They are unknown, and `message` says why.
 pub(super) fn unseen(before: &KvorumClusterStatus, now: Timestamp, message: &str) -> Vec<Condition> {
-    // A dispute over the data must stay, because it keeps members from being replaced.
-    let disputed = Memory::of(before).conditions.dispute();
+    // A dispute over the data stays, because it still keeps members from being replaced.
+    let disputed = data::dispute(before);
     let unknown = |kind| {
         let verdict = Verdict::new(ConditionStatus::Unknown, ConditionReason::StaleView, message);
         condition(before, before.observed_generation, now, kind, verdict)
@@ -294,7 +294,6 @@ fn degraded(
             let message = format!("{}{}", plan.reason, waits.unwrap_or_default());
             return degraded(why.condition(), message);
         }
-        Reason::DataLost { .. } => return degraded(ConditionReason::DataLost, plan.reason.to_string()),
         _ => {}
     }
     let Some(membership) = membership else {
@@ -419,7 +418,9 @@ fn recovery(observed: &Observed, membership: Option<&Membership<'_>>, outcome: O
             RecoveryStage::Fencing => ConditionReason::Fencing,
             RecoveryStage::Begun { .. } | RecoveryStage::Rebuilding { .. } => ConditionReason::Rebuilding,
         }),
-        (Reason::DataLost { .. }, _) => underway(ConditionReason::AwaitingConfirmation),
+        (Reason::Held(hold), _) if hold.scope == Scope::Recovery => {
+            underway(ConditionReason::AwaitingConfirmation)
+        }
         (Reason::BeginEmpty { .. }, _) => underway(ConditionReason::Rebuilding),
         (Reason::QuorumLost { .. }, None) => underway(ConditionReason::Reviving),
         (_, Some(_)) if last.is_some_and(|last| last.whole_at.is_none()) => {
@@ -431,7 +432,7 @@ fn recovery(observed: &Observed, membership: Option<&Membership<'_>>, outcome: O
 
 fn data_lost(outcome: Outcome<'_>) -> Verdict {
     match outcome.plan().map(|plan| &plan.reason) {
-        Some(reason @ (Reason::DataLost { .. } | Reason::BeginEmpty { is_lost: true, .. })) => {
+        Some(reason @ Reason::BeginEmpty { is_lost: true, .. }) => {
             Verdict::new(ConditionStatus::True, ConditionReason::DataLost, reason.to_string())
         }
         _ => Verdict::new(ConditionStatus::False, ConditionReason::Settled, "no data loss"),

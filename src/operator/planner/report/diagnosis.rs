@@ -52,6 +52,17 @@ pub(super) fn diagnose(
     }
 }
 
+/// Returns whether a Pod has been unable to run for a while, or cannot be created.
+pub(super) fn is_start_failing(
+    observed: &Observed,
+    membership: Option<&Membership<'_>>,
+    outcome: Outcome<'_>,
+) -> bool {
+    let Outcome::Planned { plan, failed, .. } = outcome else { return false };
+    (failed.is_some() && matches!(plan.step, Step::Start(_)))
+        || !member_causes(observed, membership, false).is_empty()
+}
+
 /// Groups the members that cannot run by cause. A crash in a degraded cluster is reported without delay.
 fn member_causes<'a>(
     observed: &'a Observed,

@@ -38,7 +38,7 @@ pub(super) fn adjust(
         (Scope::Section, Type::Ready) if verdict.is_true() => False,
         (Scope::Section, _) if waits_for_auth() => False,
         (Scope::Section, _) => return verdict,
-        (_, Type::Degraded) => True,
+        (_, Type::Degraded) | (Scope::Recovery, Type::DataLost) => True,
         (_, Type::Ready) => False,
         (_, Type::MembershipDrift) if hold.reason == Reason::MembershipDrift => True,
         (_, Type::Available | Type::QuorumLost) if hold.reason == Reason::RestorePointDiffers => False,

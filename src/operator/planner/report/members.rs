@@ -9,7 +9,7 @@ use jiff::SignedDuration;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kvorum_api::{
     KvorumClusterSpec, MemberHealth, MemberRole, MemberState, MemberStatus, OnDrain, PendingChange,
-    Quarantined,
+    Quarantined, Storage,
 };
 use kvorum_core::types::Release;
 
@@ -210,7 +210,7 @@ fn quarantined_volume(kept: &Kept<'_>) -> Quarantined {
 /// Returns `spec.storage.size` once all members' bound PVCs have reached it, and the previous value until then.
 pub(super) fn provisioned_size(observed: &Observed) -> Option<String> {
     observed.cluster_id()?;
-    let size = &observed.spec.storage.size;
+    let size = &observed.grown_spec().storage.size;
     let volumes = observed.pods().filter_map(|(name, _)| observed.volume(name));
     let reached = volumes.filter_map(|volume| {
         let claim = volume.claim.as_ref().filter(|claim| claim.ever_bound)?;
@@ -236,10 +236,10 @@ pub(super) fn restarted_for(observed: &Observed) -> Option<String> {
 
 /// Returns the storage fields that need a restart or a replacement of the member, with their desired values.
 fn outdated_storage<'a>(
-    observed: &'a Observed,
+    observed: &Observed,
+    storage: &'a Storage,
     name: &MemberName,
-) -> impl Iterator<Item = (&'static str, &'a String)> {
-    let storage = &observed.spec.storage;
+) -> impl Iterator<Item = (&'static str, &'a String)> + use<'a> {
     let volume = observed.volume(name);
     let claim = volume.and_then(|volume| volume.claim.as_ref());
     let has_other_class = claim.is_some_and(|claim| claim.class != storage.class_name);
@@ -270,7 +270,7 @@ pub(super) fn pending_changes(effective: &EffectiveSpec, observed: &Observed) ->
         if pod.state.is_stopping() {
             continue;
         }
-        for (field, wanted) in outdated_storage(observed, name) {
+        for (field, wanted) in outdated_storage(observed, &observed.grown_spec().storage, name) {
             changes.entry((field, format!("{wanted:?}"), None)).or_default().push(name.to_string());
         }
         if let Some(value) = &observed.restart

@@ -7,6 +7,7 @@ mod next_step;
 mod copy;
 mod data;
 mod diagnosis;
+mod facts;
 mod feature_level;
 mod history;
 mod hold;
@@ -255,6 +256,7 @@ pub fn report_with_transfers(observed: &Observed, outcome: Outcome<'_>, transfer
         restarted_for: members::restarted_for(observed),
         revision_floor: in_place::revision_floor(observed),
         rebalance_retry_time: placement::retry_time(observed, membership.as_ref(), outcome),
+        facts: Some(facts::facts(observed, membership.as_ref(), outcome)),
         members,
         conditions,
     };

@@ -6,7 +6,7 @@ use std::time::Duration;
 use kvorum_api::{ConditionReason, ConditionStatus, ConditionType, TimingMode};
 use kvorum_core::types::MemberId;
 
-use crate::condition::Verdict;
+use crate::condition::{Conditions, Verdict};
 use crate::observed::{Measured, Observed};
 use crate::timing;
 
@@ -20,7 +20,7 @@ const PAIRS_MAX: usize = 6;
 
 /// Returns the ClockSkew condition, which lists the largest skews first.
 pub(super) fn clock_skew(observed: &Observed) -> Verdict {
-    let raised = observed.memory().conditions.if_true(ConditionType::ClockSkew);
+    let raised = Conditions(&observed.last_status.conditions).if_true(ConditionType::ClockSkew);
     let threshold = if raised.is_some() { CLEAR_AT } else { RAISE_ABOVE };
     if let Some(verdict) = unmeasured(observed) {
         return verdict;

@@ -69,6 +69,7 @@ pub(crate) fn look(silent: &[u32]) -> Observed {
         state: PodState::Running,
         has_restarted: false,
         created: None,
+        has_default_compaction: true,
         quota_outdated: false,
         restart: None,
         sidecar_failure: None,

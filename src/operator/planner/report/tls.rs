@@ -71,6 +71,11 @@ pub(super) fn condition(observed: &Observed) -> Option<Verdict> {
     })
 }
 
+/// Returns whether all members require TLS, and no change of that is in progress.
+pub(super) fn is_enforced(observed: &Observed) -> bool {
+    is_in_use(observed) && transition(observed).is_none()
+}
+
 /// Returns the Degraded condition if certificates block the operator.
 pub(super) fn degraded(observed: &Observed) -> Option<Verdict> {
     let fault =

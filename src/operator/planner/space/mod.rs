@@ -1,15 +1,17 @@
 //! Grows the volumes and the space quota as `spec.storage.autoGrow` allows, and disarms the NOSPACE alarm.
 //!
-//! The operator never edits the spec. It records a larger size in the status, and [`apply`] presents that size to the
-//! other planners as if the spec had it. They expand the PVCs as usual. Once all have grown, the quota follows with a
+//! The operator never edits the spec. It records a larger size in the status, and the other planners
+//! read the size from [`Observed::grown_spec`]. They expand the PVCs as usual. Once all have grown, the quota follows with a
 //! rolling update. Nothing here deletes keys or compacts.
 
 #[cfg(test)]
 mod tests;
 
+use std::borrow::Cow;
+
 use jiff::SignedDuration;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use kvorum_api::{AutoGrowStatus, KvorumClusterStatus, Storage};
+use kvorum_api::{AutoGrowStatus, KvorumClusterSpec, Storage};
 use kvorum_core::space::{Limit, Usage, threshold};
 use kvorum_core::types::MemberId;
 
@@ -17,7 +19,7 @@ use crate::arguments::names;
 use crate::assess::assess;
 use crate::helper::{HelperReason, JobState};
 use crate::import::JobKind;
-use crate::observed::{Growth, Member, Observed, RunningStatus};
+use crate::observed::{ClaimSizes, Growth, Member, Observed, RunningStatus};
 use crate::validate::bytes;
 
 /// Growth starts below the 80% of the QuotaPressure condition, so that the condition means that it has not helped.
@@ -31,12 +33,29 @@ const DISARM_INTERVAL: SignedDuration = SignedDuration::from_secs(60);
 
 const MIB: f64 = (1 << 20) as f64;
 
-/// Replaces the size and the quota with those that the cluster has grown to.
-///
-/// `capacity` is that of the smallest PVC in use, and `requested` the largest request of a bound PVC.
-/// They stand in for a lost status.
-pub fn apply(storage: &mut Storage, status: Option<&KvorumClusterStatus>, requested: f64, capacity: f64) {
-    let grown = status.and_then(|status| status.auto_grow.clone()).unwrap_or_default();
+impl Observed {
+    /// Returns the spec with the size and the quota that the cluster has grown to.
+    pub fn grown_spec(&self) -> Cow<'_, KvorumClusterSpec> {
+        grown_spec(&self.spec, self.memory().auto_grow, self.claim_sizes)
+    }
+}
+
+/// Like [`Observed::grown_spec`], for a platform that is still observing.
+pub fn grown_spec<'a>(
+    spec: &'a KvorumClusterSpec,
+    status: Option<&AutoGrowStatus>,
+    claims: ClaimSizes,
+) -> Cow<'a, KvorumClusterSpec> {
+    let mut spec = Cow::Borrowed(spec);
+    if status.is_some() || spec.storage.auto_grow.is_some() {
+        grow(&mut spec.to_mut().storage, status, claims);
+    }
+    spec
+}
+
+fn grow(storage: &mut Storage, status: Option<&AutoGrowStatus>, claims: ClaimSizes) {
+    let ClaimSizes { requested, capacity } = claims;
+    let grown = status.cloned().unwrap_or_default();
     let Some(declared) = bytes(&storage.size).filter(|_| !storage.allow_shrink) else { return };
     let (quota, recorded) = (amount(&storage.quota), amount(&grown.size));
     // A lower limit withdraws a growth that the PVCs have not accepted yet.
@@ -88,10 +107,11 @@ pub fn decide(observed: &Observed) -> Decision {
     if observed.list().is_none() || assess(observed).is_paused() || observed.deleting {
         return Decision { status, disarm: false };
     }
-    if observed.spec.storage.allow_shrink {
+    let storage = &observed.grown_spec().storage;
+    if storage.allow_shrink {
         (status.size, status.quota, status.next_quota) = (None, None, None);
-    } else if status.next_quota.is_some() && amount(&status.size) > bytes(&observed.spec.storage.size) {
-        (status.size, status.next_quota) = (Some(observed.spec.storage.size.clone()), None);
+    } else if status.next_quota.is_some() && amount(&status.size) > bytes(&storage.size) {
+        (status.size, status.next_quota) = (Some(storage.size.clone()), None);
     } else if have_volumes_grown(observed) {
         status.quota = status.next_quota.take().or(status.quota);
     }
@@ -103,7 +123,7 @@ pub fn decide(observed: &Observed) -> Decision {
         && has_settled(observed)
         && let Ok((size, quota)) = next_step(observed)
     {
-        status.quota.clone_from(&observed.spec.storage.quota);
+        status.quota.clone_from(&storage.quota);
         (status.size, status.next_quota) = (Some(quantity(size)), Some(quantity(quota)));
     }
     let is_full = is_filled(observed, FULL_PERCENT)
@@ -188,7 +208,7 @@ fn has_settled(observed: &Observed) -> bool {
 
 /// Returns the next size and quota, or why the cluster cannot grow.
 fn next_step(observed: &Observed) -> Result<(f64, f64), String> {
-    let storage = &observed.spec.storage;
+    let storage = &observed.grown_spec().storage;
     if names(&observed.spec, &["quota-backend-bytes"]) {
         return Err("spec.pod sets that quota; use spec.storage.quota instead".to_owned());
     }

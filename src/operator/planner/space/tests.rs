@@ -46,21 +46,15 @@ fn set_volumes(observed: &mut Observed, growth: Option<Growth>) {
         .for_each(|(_, volume)| (volume.smaller, volume.claim) = (growth.clone(), Some(claim.clone())));
 }
 
-fn effective(observed: &Observed) -> Observed {
-    let mut effective = observed.clone();
-    apply(&mut effective.spec.storage, Some(&observed.last_status), 0.0, 0.0);
-    effective
-}
-
 /// Publishes the status. Returns the size and the quota that then apply, and whether the alarm is disarmed.
 fn reconcile(observed: &mut Observed) -> (String, bool) {
-    let seen = effective(observed);
+    let seen = observed.clone();
     let effective_spec = EffectiveSpec::of(&seen);
     let plan = crate::plan(&effective_spec, &seen, &[]);
     let outcome = Outcome::Planned { effective: &effective_spec, plan: &plan, failed: None, refused: false };
     observed.last_status = report(&seen, outcome).status;
     observed.now += SignedDuration::from_secs(10);
-    let storage = effective(observed).spec.storage;
+    let storage = observed.grown_spec().storage.clone();
     (format!("{} {}", storage.size, storage.quota.unwrap_or_default()), decide(&seen).disarm)
 }
 
@@ -113,7 +107,7 @@ fn a_spec_that_catches_up_with_the_size_keeps_the_quota() {
 fn the_volumes_stand_in_for_a_lost_status() {
     let mut storage =
         cluster(json!({ "size": "5Gi", "quota": "1Gi", "autoGrow": { "maxSize": "40Gi" } })).spec.storage;
-    apply(&mut storage, None, (20 * GIB) as f64, (10 * GIB) as f64);
+    grow(&mut storage, None, ClaimSizes { requested: (20 * GIB) as f64, capacity: (10 * GIB) as f64 });
     assert_eq!((storage.size.as_str(), storage.quota.as_deref()), ("20Gi", Some("2Gi")));
 }
 
@@ -157,10 +151,10 @@ fn a_lower_limit_withdraws_a_growth_that_no_volume_has_accepted() {
         observed.spec.storage.auto_grow = serde_json::from_value(limit).unwrap();
         for (requested, size, next_quota) in [(5, "5Gi", None), (10, "10Gi", Some("4Gi"))] {
             let seen = &mut observed.clone();
-            apply(&mut seen.spec.storage, Some(&observed.last_status), (requested * GIB) as f64, 0.0);
+            seen.claim_sizes.requested = (requested * GIB) as f64;
             set_volumes(seen, next_quota.map(|_| Growth::Growing));
             let status = decide(seen).status;
-            assert_eq!((seen.spec.storage.size.as_str(), status.size.as_deref()), (size, Some(size)));
+            assert_eq!((seen.grown_spec().storage.size.as_str(), status.size.as_deref()), (size, Some(size)));
             assert_eq!((status.quota, status.next_quota.as_deref()), (None, next_quota));
         }
     }

@@ -2,9 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use kvorum_api::ConditionReason as Reason;
+use kvorum_api::ConditionStatus::{False, True, Unknown};
 use kvorum_core::tenant::overlap;
 use serde_json::{Value, json};
 
+use super::status::{pressure, published, reported_inherited, settled};
 use super::*;
 use crate::observed::auth::KeyRange;
 use crate::report::tests::look;

@@ -8,7 +8,7 @@
 //! A permissive member serves both schemes on each port, so all members can reach each other after every step.
 //! The mode is recorded on the PVCs. It therefore survives operator restarts, hibernation and adoption.
 
-use kvorum_api::{ConditionType, DefaultTls, TlsSpec};
+use kvorum_api::{DefaultTls, TlsSpec};
 
 use crate::assess::assess;
 use crate::feature::{TLS_LEVEL, cluster_level};
@@ -105,10 +105,8 @@ fn recorded_mode(observed: &Observed, membership: Option<&Membership<'_>>) -> Op
     }
 }
 
-/// Returns whether the last status shows TLS with no change in progress.
 fn was_enforced(observed: &Observed) -> bool {
-    let memory = observed.memory();
-    memory.cluster_id.is_some() && memory.conditions.if_true(ConditionType::TLSReady).is_some()
+    observed.memory().cluster_id.is_some() && observed.facts().tls_enforced
 }
 
 /// Returns whether all members dial each other with the scheme of `goal`.

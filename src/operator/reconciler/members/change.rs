@@ -191,6 +191,7 @@ mod tests {
             left_service_at: None,
             node: None,
             created: None,
+            has_default_compaction: true,
             quota_outdated: false,
             restart: None,
             sidecar_failure: None,

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
-use kvorum_api::{ConditionType, OperationKind};
+use kvorum_api::OperationKind;
 
 use super::attempt::Attempt;
 use crate::advice::Advice;
@@ -55,7 +55,8 @@ pub(super) fn plan(effective: &EffectiveSpec, observed: &Observed, attempt: &Att
     if !refusal.may_be_temporary() {
         return Some(poll_slowly(wait(reason, Some(advice.into()), Some(OperationKind::Form), Some(name))));
     }
-    let at = refused_since(observed, refusal).saturating_add(RETRY_AFTER).unwrap_or(Timestamp::MAX);
+    let since = observed.facts().refused_since.as_ref().map_or(observed.now, |since| since.0);
+    let at = since.saturating_add(RETRY_AFTER).unwrap_or(Timestamp::MAX);
     if observed.now >= at {
         let step = Step::Stop { member: name.clone(), basis: Basis::NoQuorum };
         return Some(act(step, reason, OperationKind::Form, Some(name)));
@@ -67,14 +68,6 @@ pub(super) fn plan(effective: &EffectiveSpec, observed: &Observed, attempt: &Att
 /// The operator cannot fix a refusal, so it polls less often.
 fn poll_slowly(plan: Plan) -> Plan {
     Plan { check_again_after: CHECK_REFUSED_AFTER, ..plan }
-}
-
-/// Returns when the status first reported the refusal.
-fn refused_since(observed: &Observed, refusal: Refusal) -> Timestamp {
-    match observed.memory().conditions.if_true(ConditionType::Degraded) {
-        Some(degraded) if degraded.reason == refusal.condition() => degraded.last_transition_time.0,
-        _ => observed.now,
-    }
 }
 
 /// Reports a token that an external discovery service does not know, or has with the wrong size, before members use it.

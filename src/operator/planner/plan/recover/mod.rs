@@ -40,15 +40,16 @@ pub(super) use self::stalled::explain;
 
 use self::classify::{Members, Window};
 use self::stage::wait_at;
-use super::action::wait;
+use super::action::ask;
 use super::{discard, restart};
 use crate::advice::Advice;
 use crate::effective::EffectiveSpec;
+use crate::hold::{Hold, Scope};
 use crate::import::kubectl::confirm_empty;
 use crate::observed::Observed;
-use crate::reason::{Reason, RecoveryStage, WaitingOn};
+use crate::reason::{RecoveryStage, WaitingOn};
 use crate::step::{Plan, Step};
-use kvorum_api::{OperationKind, RecoveryPolicy};
+use kvorum_api::{ConditionReason, OperationKind, RecoveryPolicy};
 use kvorum_core::recovery;
 
 /// Plans for a cluster in which no member returns a linearizable member list.
@@ -118,15 +119,20 @@ fn discard_if_confirmed(observed: &Observed, members: &Members<'_>) -> Plan {
     {
         return plan;
     }
-    let reason = Reason::DataLost { members: members.lost(), voters: members.voters().count() };
     if observed.cluster_id().is_none() {
-        return wait(reason, Some(WaitingOn::Responses), None, None);
+        return wait_at(members, RecoveryStage::Suspected, WaitingOn::Responses, None);
     }
+    let detail = format!(
+        "data lost: the volumes of {} are missing, empty or corrupt (cluster size {}); refusing to bootstrap an empty \
+         cluster",
+        members.lost().join(", "),
+        members.voters().count()
+    );
     let advice = Advice::RestoreOrDiscard {
         restore: backups::restore_advice(observed),
         discard: confirm_empty(observed),
     };
-    wait(reason, Some(advice.into()), Some(OperationKind::Recover), None)
+    ask(Hold { reason: ConditionReason::DataLost, detail, advice, scope: Scope::Recovery })
 }
 
 /// Returns whether a rebuild has started.

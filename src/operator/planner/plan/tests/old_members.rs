@@ -199,6 +199,7 @@ fn unknown_members_are_neither_updated_nor_reported_as_old() {
         world.default_release = Release { major: 0, minor };
         world.settle();
         world.status.pending_changes.clear();
+        world.status.facts = None;
         set_new_image(&mut world);
         let look = look_without_states(&mut world);
         assert_eq!(world.reconcile_seeing(&look).step, Step::Nothing);
@@ -214,6 +215,7 @@ fn members_that_got_the_new_image_too_early_follow_the_side_with_the_quorum() {
         let mut world = cluster(replicas, 4);
         // The previous operator has not listed the members, and this one cannot read their levels yet.
         world.status.pending_changes.clear();
+        world.status.facts = None;
         set_new_image(&mut world);
         for ordinal in 0..recreated {
             let name = world.name(ordinal);

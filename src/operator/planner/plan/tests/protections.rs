@@ -333,3 +333,37 @@ fn a_restore_and_an_empty_start_hold_while_auth_is_omitted() {
     world.settle();
     world.assert_as_specified();
 }
+
+#[test]
+fn an_empty_start_goes_on_while_only_the_network_policy_is_omitted() {
+    let mut world = with_omissions();
+    world.spec.auth = Some(Default::default());
+    let lost = world.status.cluster_id.clone();
+    (0..3).for_each(|ordinal| world.wipe(&world.name(ordinal)));
+    world.settle();
+    world.confirmed.empty.clone_from(&lost);
+    world.settle();
+    world.assert_as_specified();
+    assert_ne!(world.status.cluster_id, lost);
+    assert_eq!(world.asked(), Some(NextAction::StateProtection));
+    assert!(crate::EffectiveSpec::of(&world.observe()).keeps_network_policies);
+}
+
+#[test]
+fn the_facts_outlast_a_failed_observation_and_are_taken_over_from_a_status_of_0_7() {
+    let mut world = World::new(3);
+    world.feature_level = FeatureLevel(1);
+    world.spec.tls = Some(Default::default());
+    world.settle();
+    let recorded = world.observe().facts().into_owned();
+    assert!(recorded.serving && recorded.tls_enforced && recorded.idle_since.is_some(), "{recorded:?}");
+
+    let published = (*world.status).clone();
+    world.status =
+        crate::report::unseen(&published, world.now, Default::default(), "no API server").status.into();
+    assert_eq!(*world.observe().facts(), recorded);
+
+    world.status = kvorum_api::KvorumClusterStatus { facts: None, ..published }.into();
+    let taken_over = world.observe().facts().into_owned();
+    assert!(taken_over.serving && taken_over.tls_enforced && taken_over.idle_since.is_some());
+}

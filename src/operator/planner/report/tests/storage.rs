@@ -113,7 +113,6 @@ fn a_pending_size_names_the_field_that_requested_it() {
         observed.spec.storage.size = declared.to_owned();
         observed.last_status.auto_grow =
             grown.map(|size| AutoGrowStatus { size: Some(size.to_owned()), ..AutoGrowStatus::default() });
-        crate::space::apply(&mut observed.spec.storage, Some(&observed.last_status), 0.0, 0.0);
         let name = observed.member_name(1);
         observed.volume_mut(&name).unwrap().smaller = Some(Growth::Growing);
 

@@ -83,6 +83,7 @@ async fn handshake_error(members: &Members, url: &str) -> Option<String> {
         left_service_at: None,
         node: None,
         created: None,
+        has_default_compaction: true,
         quota_outdated: false,
         restart: None,
         sidecar_failure: None,

@@ -23,7 +23,6 @@ impl Drift {
         let pod = |member: &MemberName| (format!("Pod {member}"), json!(found.pods.get(member)));
         let claim = |member: &MemberName| (format!("PVC {member}"), json!(found.claims.get(member)));
         let ((object, live), wanted) = match self {
-            // The observed spec includes the grown size, so only the metadata is compared.
             Self::Finalizer { wanted } => (
                 (format!("KvorumCluster {}", effective.name), json!({ "metadata": found.cluster.metadata })),
                 json!(wanted),

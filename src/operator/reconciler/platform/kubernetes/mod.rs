@@ -129,6 +129,9 @@ pub struct Kubernetes {
 #[derive(Clone, Debug)]
 pub struct Found {
     declared_storage: Option<kvorum_planner::observed::DeclaredStorage>,
+    claim_sizes: kvorum_planner::observed::ClaimSizes,
+    /// The spec with the size and the quota that the cluster has grown to.
+    grown_spec: Box<kvorum_api::KvorumClusterSpec>,
     /// The time of the observation.
     now: Timestamp,
     cluster: KvorumCluster,
@@ -223,7 +226,7 @@ impl Platform for Kubernetes {
     type Found = Found;
 
     async fn observe(&self) -> Result<(Observed, Found), PlatformError> {
-        let found = self.read_objects().await?;
+        let found = Box::pin(self.read_objects()).await?;
         let mut observed = self.describe(&found)?;
         // The status records the default image before any Pod uses it.
         let is_default = observed.spec.image.is_none();

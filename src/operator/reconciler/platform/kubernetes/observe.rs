@@ -50,6 +50,7 @@ pub(super) fn observed(found: &Found) -> Result<Observed, PlatformError> {
         nodes_error: found.topology.forbidden.clone().or_else(|| found.classes.forbidden.clone()),
         refused: found.refused.clone(),
         declared_storage: found.declared_storage,
+        claim_sizes: found.claim_sizes,
         replace_annotation: cluster.annotations().get(REPLACE).map(|member| member.trim().to_owned()),
         restart: restart_value(&cluster.metadata).cloned(),
         is_cut_over: cluster.annotations().get(CUT_OVER).is_some_and(|value| value == "true"),
@@ -90,7 +91,7 @@ fn volume(found: &Found, name: &MemberName, claim: &PersistentVolumeClaim) -> Re
         false => VolumeState::Usable,
     };
     let resize = found.pods.get(name).and_then(|pod| volumes::offline_resize(claim, pod, found.now));
-    let smaller = match volumes::growth(&found.classes, claim, &found.cluster.spec) {
+    let smaller = match volumes::growth(&found.classes, claim, &found.grown_spec) {
         Some(Growth::Growing) if resize == Some(OfflineResize::RestartFailed) => Some(Growth::Refused(
             "a restart of the Pod has not resized its file system; see the PVC's events".to_owned(),
         )),
@@ -106,7 +107,7 @@ fn volume(found: &Found, name: &MemberName, claim: &PersistentVolumeClaim) -> Re
         claim: Some(Claim {
             class: volumes::class_of(claim).map(ToOwned::to_owned),
             requested_bytes: volumes::requested(claim)
-                .or_else(|| bytes(&found.cluster.spec.storage.size))
+                .or_else(|| bytes(&found.grown_spec.storage.size))
                 .unwrap_or_default() as u64,
             requested_class: claim.annotations().get(REQUESTED_CLASS).cloned(),
             ever_bound: volumes::was_bound(claim),
@@ -125,7 +126,7 @@ fn member_pod(found: &Found, name: &MemberName, pod: &Pod, owner: &str) -> Membe
     let mut described = pod_at(found.now, pod, owner);
     let claim = found.claims.get(name);
     described.quota_outdated = claim.is_some_and(|claim| {
-        volumes::needs_larger_quota(pod, claim, &found.cluster.spec)
+        volumes::needs_larger_quota(pod, claim, &found.grown_spec)
             || volumes::offline_resize(claim, pod, found.now) == Some(OfflineResize::NeedsRestart)
     });
     if described.state.is_starting()
@@ -155,6 +156,9 @@ pub(super) fn describe_pod(pod: &Pod, owner: &str) -> MemberPod {
     MemberPod {
         created: pod.creation_timestamp().map(|created| created.0),
         quota_outdated: false,
+        has_default_compaction: (pod.spec.iter().flat_map(|spec| &spec.containers))
+            .flat_map(|container| container.env.iter().flatten())
+            .any(kvorum_planner::arguments::is_default_compaction),
         restart: restart_value(&pod.metadata).cloned(),
         sidecar_failure: if state == PodState::Running { sidecars::unready_sidecar(pod) } else { None },
         file_restore: if is_active { sidecars::file_restore(pod) } else { None },

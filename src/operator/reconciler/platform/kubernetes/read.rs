@@ -9,7 +9,7 @@ use kube::ResourceExt;
 use kube::api::ListParams;
 use kvorum_api::KvorumCluster;
 use kvorum_planner::names::{CLUSTER_LABEL, MemberName, PREDECESSOR_CLAIM, discovery_name};
-use kvorum_planner::observed::DeclaredStorage;
+use kvorum_planner::observed::{ClaimSizes, DeclaredStorage};
 use kvorum_planner::rewrites::Verdict;
 use kvorum_planner::space;
 use kvorum_planner::validate::bytes;
@@ -39,7 +39,7 @@ impl Kubernetes {
 
     /// Returns all objects of the cluster. It fails if one cannot be read, because it would look deleted.
     pub(super) async fn read_objects(&self) -> Result<Found, PlatformError> {
-        let mut cluster = self.cluster(Freshness::Watched).await?;
+        let cluster = self.cluster(Freshness::Watched).await?;
         if cluster.metadata.deletion_timestamp.is_some() {
             // `orphan::is_orphaning` and the removal of the finalizer need dependents that are as recent as the cluster.
             self.server.invalidate::<Pod>(self.scope());
@@ -56,10 +56,12 @@ impl Kubernetes {
             size_bytes: size as u64,
             default_quota_bytes: objects::default_quota_bytes(size, objects::Values::of(&cluster)),
         });
-        space::apply(&mut cluster.spec.storage, cluster.status.as_ref(), requested, capacity);
-        let topology = self.read_volume_nodes(&cluster, &pods, &in_use).await?;
-        let mut classes = self.read_classes(&cluster, &pods, &in_use).await?;
-        classes.rejected_sizes.extend(self.rewritten_sizes(&in_use, &cluster.spec.storage.size));
+        let claim_sizes = ClaimSizes { requested, capacity };
+        let growth = cluster.status.as_ref().and_then(|status| status.auto_grow.as_ref());
+        let grown_spec = Box::new(space::grown_spec(&cluster.spec, growth, claim_sizes).into_owned());
+        let topology = self.read_volume_nodes(&cluster, &grown_spec, &pods, &in_use).await?;
+        let mut classes = self.read_classes(&grown_spec, &pods, &in_use).await?;
+        classes.rejected_sizes.extend(self.rewritten_sizes(&in_use, &grown_spec.storage.size));
         self.log_forbidden_once(topology.forbidden.as_ref().or(classes.forbidden.as_ref()));
         Ok(Found {
             discovery: self.discovery_pod(&cluster, &services).await?,
@@ -68,6 +70,8 @@ impl Kubernetes {
             local_volumes: self.read_local_volumes(&in_use).await,
             classes,
             declared_storage,
+            claim_sizes,
+            grown_spec,
             policies: self.read_policies(&cluster).await,
             slices: self.read_slices(&cluster).await,
             refused: self.refused_objects.standing(),

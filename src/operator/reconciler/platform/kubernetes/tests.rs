@@ -85,6 +85,8 @@ pub(super) fn settled() -> (Found, OwnedResources) {
     let found = Found {
         local_volumes: Default::default(),
         declared_storage: None,
+        claim_sizes: Default::default(),
+        grown_spec: Box::new(cluster.spec.clone()),
         now: Timestamp::now(),
         cluster,
         pods: (0..3).map(|ordinal| (member(ordinal), pod(ordinal))).collect(),

@@ -54,15 +54,16 @@ impl Kubernetes {
     pub(super) async fn read_volume_nodes(
         &self,
         cluster: &KvorumCluster,
+        grown_spec: &KvorumClusterSpec,
         pods: &BTreeMap<MemberName, Pod>,
         claims: &Claims<'_>,
     ) -> Result<VolumeNodes, PlatformError> {
         let now = self.server.clock.now();
-        let is_steady = !has_outdated_settings(cluster, pods)
+        let is_steady = !has_outdated_settings(cluster, grown_spec, pods)
             && claims.iter().all(|(name, claim)| {
                 pods.get(*name).is_some_and(|pod| {
                     (pod_status::ready(pod).is_some() || is_starting(pod, now))
-                        && !needs_larger_quota(pod, claim, &cluster.spec)
+                        && !needs_larger_quota(pod, claim, grown_spec)
                 })
             });
         if is_steady && cluster.spec.replacement.on_drain != OnDrain::Migrate {
@@ -106,7 +107,7 @@ impl Kubernetes {
     /// Reads the StorageClasses of the PVCs that are too small, or that keep a Pod from being scheduled.
     pub(super) async fn read_classes(
         &self,
-        cluster: &KvorumCluster,
+        grown_spec: &KvorumClusterSpec,
         pods: &BTreeMap<MemberName, Pod>,
         claims: &Claims<'_>,
     ) -> Result<Classes, PlatformError> {
@@ -114,7 +115,7 @@ impl Kubernetes {
         let names: BTreeSet<_> = claims
             .iter()
             .filter(|(name, claim)| {
-                is_smaller(claim, &cluster.spec) || (!was_bound(claim) && is_unschedulable(**name))
+                is_smaller(claim, grown_spec) || (!was_bound(claim) && is_unschedulable(**name))
             })
             .filter_map(|(_, claim)| class_of(claim))
             .collect();
@@ -223,10 +224,14 @@ fn permitted<T>(doing: &str, result: kube::Result<Option<T>>) -> Result<Permitte
     }
 }
 
-fn has_outdated_settings(cluster: &KvorumCluster, pods: &BTreeMap<MemberName, Pod>) -> bool {
+fn has_outdated_settings(
+    cluster: &KvorumCluster,
+    grown_spec: &KvorumClusterSpec,
+    pods: &BTreeMap<MemberName, Pod>,
+) -> bool {
     let status = cluster.status.clone().unwrap_or_default();
     let timing = timing::wanted_by(&cluster.spec, Memory::of(&status));
-    let wanted = requested_settings(KvorumClusterSpec { timing, ..cluster.spec.clone() }, status.default_tls);
+    let wanted = requested_settings(KvorumClusterSpec { timing, ..grown_spec.clone() }, status.default_tls);
     let was_restored = status.in_place_restore.is_some_and(|restore| restore.first_ordinal.is_some());
     let has_credentials =
         wanted.has_credentials() || was_restored || status.restore.is_some() || status.migration.is_some();

@@ -86,8 +86,9 @@ impl Local {
             quota_bytes: effective.default_quota(None),
         };
         let arguments = arguments(&self.addressing(), &place, &effective.spec, start_options);
-        let env = environment(&effective.spec).into_iter();
-        let env = env.filter_map(|env| Some((env.name, env.value?)));
+        let env = environment(&effective.spec);
+        let has_default_compaction = env.iter().any(kvorum_planner::arguments::is_default_compaction);
+        let env = env.into_iter().filter_map(|env| Some((env.name, env.value?)));
         let mut command = tokio::process::Command::new(&self.server);
         // Inherited `ETCD_` variables are meant for another server. A member rejects a variable that conflicts with a
         // flag.
@@ -109,6 +110,7 @@ impl Local {
         let started_with = StartedWith {
             settings: start_options.settings.clone(),
             holds: start_options.hold,
+            has_default_compaction,
             restart: self.restart_value(),
         };
         let started = self.processes.start(&self.folder, &member.to_string(), command, started_with);
@@ -206,15 +208,11 @@ impl Platform for Local {
             .filter_map(|(name, volume)| Some((name.clone(), volume.annotations.clone()?)))
             .collect();
         let name = cluster.name;
-        let mut spec = cluster.spec;
-        let status = self.status.lock().clone();
-        // A directory has no size that could stand in for a lost status.
-        kvorum_planner::space::apply(&mut spec.storage, Some(&status), 0.0, 0.0);
         let observed = Observed {
             cluster: Identity { name: name.clone(), namespace: "local".to_owned(), uid: cluster.uid },
             generation: cluster.generation,
-            spec,
-            last_status: status,
+            spec: cluster.spec,
+            last_status: self.status.lock().clone(),
             now: Timestamp::now(),
             addressing: self.addressing(),
             members: Member::join(processes, volumes),

@@ -73,6 +73,8 @@ pub(super) struct StartedWith {
     pub(super) settings: Settings,
     #[serde(default)]
     pub(super) holds: bool,
+    #[serde(default)]
+    pub(super) has_default_compaction: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) restart: Option<String>,
 }
@@ -112,6 +114,7 @@ impl Processes {
             let process = MemberPod {
                 created: entry.created,
                 quota_outdated: false,
+                has_default_compaction: entry.started_with.has_default_compaction,
                 sidecar_failure: None,
                 file_restore: None,
                 state: entry.pod_state(),

@@ -299,12 +299,9 @@ impl World {
             revision_floor: _,
             // These are not in the key. An exploration whose safety checks depend on one of them must add it.
             is_published: _,
-            phase: _,
             leader: _,
-            conditions: _,
             leader_move: _,
             rebalance_retry_time: _,
-            pending_changes: _,
             feature_level: _,
             release: _,
             timing: _,

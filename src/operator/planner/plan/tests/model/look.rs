@@ -98,6 +98,7 @@ impl World {
             let is_placed = is_new && self.can_run(name) && !(self.is_unschedulable && self.is_broken(pod));
             let pod = MemberPod {
                 created: pod.created,
+                has_default_compaction: true,
                 quota_outdated: false,
                 restart: pod.restart.clone(),
                 sidecar_failure: None,
@@ -122,6 +123,7 @@ impl World {
         let mut observed = Observed {
             schedules: Ok(Vec::new()),
             declared_storage: None,
+            claim_sizes: Default::default(),
             largest_prefixes: None,
             tenants: Default::default(),
             backups: Default::default(),

@@ -2,7 +2,7 @@
 
 use super::{World, WorldVolume};
 use crate::effective::EffectiveSpec;
-use crate::observed::{Claim, DeclaredStorage, Growth, Observed, Response};
+use crate::observed::{Claim, ClaimSizes, DeclaredStorage, Growth, Observed, Response};
 use crate::validate::bytes;
 
 fn parse(size: &str) -> u64 {
@@ -28,7 +28,8 @@ impl World {
         let bound =
             self.volumes.values().filter(|volume| self.is_bound(volume) && !volume.annotations.retired);
         let largest = bound.map(|volume| volume.requested_bytes).max().unwrap_or(0) as f64;
-        crate::space::apply(&mut observed.spec.storage, Some(&self.status), largest, largest);
+        observed.claim_sizes = ClaimSizes { requested: largest, capacity: largest };
+        let wanted_bytes = parse(&observed.grown_spec().storage.size);
         for (name, member) in &mut observed.members {
             let Some(volume) = &mut member.volume else { continue };
             let requested_bytes = self.volumes[name].requested_bytes;
@@ -42,8 +43,7 @@ impl World {
                 capacity_bytes,
                 shrunk_to_bytes: None,
             });
-            let is_smaller = requested_bytes < parse(&observed.spec.storage.size)
-                && !self.volumes[name].annotations.retired;
+            let is_smaller = requested_bytes < wanted_bytes && !self.volumes[name].annotations.retired;
             volume.smaller =
                 is_smaller.then(|| Growth::Refused("the class does not allow expansion".to_owned()));
             if let Some(Response::Running(status)) = member.status.value_mut() {
