@@ -452,7 +452,7 @@ spec:
                     nullable: true
                     properties:
                       accept:
-                        description: Risks that must not stop the restore. `OldAccess` uses the restored point's users and roles in place of the newest. `LostAccessChanges` goes on although their last changes are in no backup. `OpenAccess` leaves authentication disabled. `LostLimits` goes on without tenant limits. `WithheldObjects` skips objects that the store denies or keeps in an archive tier. `spec.auth` implies `LostAccessChanges` and `OpenAccess`, because the operator applies it again.
+                        description: Risks that must not stop the restore. `OldAccess` uses the base backup's users and roles in place of the newest. `LostAccessChanges` goes on although their last changes are in no backup. `OpenAccess` leaves authentication disabled. `LostLimits` goes on without tenant limits. `WithheldObjects` skips objects that the store denies or keeps in an archive tier. `spec.auth` implies `OpenAccess`, because the operator applies it again.
                         items:
                           maxLength: 32
                           pattern: ^(OldAccess|LostAccessChanges|OpenAccess|LostLimits|WithheldObjects)$
@@ -513,7 +513,7 @@ spec:
                         description: Starts the cluster empty if the store is readable and has no backup, so that one manifest serves both the first day and the day after a loss. The section then has no effect on a cluster that has data. Defaults to false.
                         type: boolean
                       role:
-                        description: Whether this cluster replaces the one that was backed up, or is a copy of it. If both back up to one store, later restores choose a `Replacement` and skip a `Copy`. Without a role, they ask which one to choose. Defaults to `Replacement` if a cluster with this namespace and name wrote the backups. After the restore, change it with `kvorumctl backup declare`.
+                        description: Whether this cluster replaces the one that was backed up, or is a copy of it. If both back up to one store, later restores choose a `Replacement` and skip a `Copy`. Without a role, they ask which one to choose. Defaults to `Replacement` if a cluster with this namespace and name in this Kubernetes cluster wrote the backups. If it is still open after the restore, set it with `kubectl kvorum declare`.
                         enum:
                         - Replacement
                         - Copy
@@ -1435,9 +1435,9 @@ spec:
                 maxItems: 3
                 type: array
               featureLevel:
-                description: 'Highest feature level the cluster may enable: 0 is Kvorum 0.1, 1 is 0.2, 2 is 0.3, 3 is 0.4, and 4 is 0.5. If unset, the level rises as soon as all members support it. Set it to the current level before an upgrade to keep rollback possible. A raised level cannot be lowered. Changing it triggers a rolling update.'
+                description: 'Highest feature level the cluster may enable: 0 is Kvorum 0.1, 1 is 0.2, 2 is 0.3, 3 is 0.4, 4 is 0.5, and 5 is 0.8. If unset, the level rises as soon as all members support it. Set it to the current level before an upgrade to keep rollback possible. A raised level cannot be lowered. Changing it triggers a rolling update.'
                 format: int32
-                maximum: 4.0
+                maximum: 5.0
                 minimum: 0.0
                 nullable: true
                 type: integer
@@ -4963,7 +4963,7 @@ spec:
                     nullable: true
                     properties:
                       accept:
-                        description: Risks that must not stop the restore. `OldAccess` uses the restored point's users and roles in place of the newest. `LostAccessChanges` goes on although their last changes are in no backup. `OpenAccess` leaves authentication disabled. `LostLimits` goes on without tenant limits. `WithheldObjects` skips objects that the store denies or keeps in an archive tier. `spec.auth` implies `LostAccessChanges` and `OpenAccess`, because the operator applies it again.
+                        description: Risks that must not stop the restore. `OldAccess` uses the base backup's users and roles in place of the newest. `LostAccessChanges` goes on although their last changes are in no backup. `OpenAccess` leaves authentication disabled. `LostLimits` goes on without tenant limits. `WithheldObjects` skips objects that the store denies or keeps in an archive tier. `spec.auth` implies `OpenAccess`, because the operator applies it again.
                         items:
                           maxLength: 32
                           pattern: ^(OldAccess|LostAccessChanges|OpenAccess|LostLimits|WithheldObjects)$
@@ -5027,7 +5027,7 @@ spec:
                         description: Renumbers revisions of more than 14 digits, which some clients round. Fencing tokens fall, and every client must restart. It counts only if it is set before you confirm. Defaults to false.
                         type: boolean
                       role:
-                        description: Whether this cluster replaces the one that was backed up, or is a copy of it. Defaults to `Replacement` if a cluster with this namespace and name wrote the backups.
+                        description: Whether this cluster replaces the one that was backed up, or is a copy of it. Defaults to `Replacement` if a cluster with this namespace and name in this Kubernetes cluster wrote the backups.
                         enum:
                         - Replacement
                         - Copy
@@ -6167,7 +6167,7 @@ spec:
                     type: boolean
                 type: object
               featureLevel:
-                description: Feature level of the cluster. Level 1 needs Kvorum 0.2 or later, 2 needs 0.3, 3 needs 0.4, and 4 needs 0.5.
+                description: Feature level of the cluster. Level 1 needs Kvorum 0.2 or later, 2 needs 0.3, 3 needs 0.4, 4 needs 0.5, and 5 needs 0.8.
                 format: int32
                 maximum: 2147483647.0
                 minimum: -2147483648.0
@@ -6638,7 +6638,7 @@ spec:
                 nullable: true
                 properties:
                   access:
-                    description: Where the users and roles come from, and which of them differ from the restored point's. Absent if none does.
+                    description: Where the users and roles come from, and which of them differ from the base backup's. Absent if none does.
                     maxLength: 1024
                     nullable: true
                     type: string
@@ -6892,9 +6892,6 @@ spec:
                         items:
                           description: The histories in one store.
                           properties:
-                            hasOpenRole:
-                              description: True if one of `latest` may be a copy of another, because it has no declared role.
-                              type: boolean
                             histories:
                               description: IDs of the histories, newest first.
                               items:
@@ -7551,7 +7548,7 @@ spec:
                 nullable: true
                 properties:
                   access:
-                    description: Where the users and roles come from, and which of them differ from the restored point's. Absent if none does.
+                    description: Where the users and roles come from, and which of them differ from the base backup's. Absent if none does.
                     maxLength: 1024
                     nullable: true
                     type: string
@@ -7703,9 +7700,6 @@ spec:
                         items:
                           description: The histories in one store.
                           properties:
-                            hasOpenRole:
-                              description: True if one of `latest` may be a copy of another, because it has no declared role.
-                              type: boolean
                             histories:
                               description: IDs of the histories, newest first.
                               items:

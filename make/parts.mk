@@ -260,6 +260,7 @@ long-tenants: tools
 
 inputs-backups := $(ON_HOSTS) tests/ctl
 long-backups: tools
+	KVORUM_SUCCESSION_EVENTS=5 $(LONG_TESTS) --lib succession::model
 	KVORUM_SEED=new KVORUM_BACKUP_SCHEDULES=60 $(LONG_TESTS) --test ctl -- backup::model
 
 # One test at a time, because newer SeaweedFS builds also listen on a fixed port.

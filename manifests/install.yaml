@@ -1236,16 +1236,31 @@ spec:
                       type: object
                     type: array
                   openRole:
-                    description: A history that may be a copy, and has no declared
-                      role. A restore asks which history to choose until it has one.
+                    description: A history whose role is undeclared. Until it has
+                      one, a restore may have to ask which history to choose.
                     nullable: true
                     properties:
+                      doubt:
+                        default: Source
+                        description: '`Source` if it has the original''s data, `Schedule`
+                          if it only shares a schedule with it, and `Replaced` if
+                          the original has replaced it.'
+                        enum:
+                        - Source
+                        - Schedule
+                        - Replaced
+                        type: string
                       history:
-                        description: ID of the history to declare with `kvorumctl
-                          backup declare`.
+                        description: ID of the history to declare with `kubectl kvorum
+                          declare`.
                         type: string
                       original:
                         description: ID of the history that it replaces or copies.
+                        type: string
+                      token:
+                        description: 'A KvorumBackup with the annotation `kvorum.dev/confirm:
+                          replace-TOKEN` or `copy-TOKEN` declares the role. Each token
+                          counts once. Absent if the cluster runs Kvorum 0.7.'
                         type: string
                     required:
                     - history
@@ -1346,7 +1361,7 @@ spec:
                 description: IDs of unrelated histories that you expect in the store,
                   from `status.unrelatedHistories`. Any other one keeps a new cluster
                   from starting empty, and makes the condition `HistoriesKnown` false.
-                  Quote each ID. This field deletes nothing.
+                  A restore passes over them. Quote each ID. This field deletes nothing.
                 items:
                   maxLength: 16
                   pattern: ^[0-9a-f]{16}$
@@ -2931,16 +2946,31 @@ spec:
                       type: object
                     type: array
                   openRole:
-                    description: A history that may be a copy, and has no declared
-                      role. A restore asks which history to choose until it has one.
+                    description: A history whose role is undeclared. Until it has
+                      one, a restore may have to ask which history to choose.
                     nullable: true
                     properties:
+                      doubt:
+                        default: Source
+                        description: '`Source` if it has the original''s data, `Schedule`
+                          if it only shares a schedule with it, and `Replaced` if
+                          the original has replaced it.'
+                        enum:
+                        - Source
+                        - Schedule
+                        - Replaced
+                        type: string
                       history:
-                        description: ID of the history to declare with `kvorumctl
-                          backup declare`.
+                        description: ID of the history to declare with `kubectl kvorum
+                          declare`.
                         type: string
                       original:
                         description: ID of the history that it replaces or copies.
+                        type: string
+                      token:
+                        description: 'A KvorumBackup with the annotation `kvorum.dev/confirm:
+                          replace-TOKEN` or `copy-TOKEN` declares the role. Each token
+                          counts once. Absent if the cluster runs Kvorum 0.7.'
                         type: string
                     required:
                     - history
@@ -3572,13 +3602,13 @@ spec:
                     properties:
                       accept:
                         description: Risks that must not stop the restore. `OldAccess`
-                          uses the restored point's users and roles in place of the
-                          newest. `LostAccessChanges` goes on although their last
-                          changes are in no backup. `OpenAccess` leaves authentication
-                          disabled. `LostLimits` goes on without tenant limits. `WithheldObjects`
+                          uses the base backup's users and roles in place of the newest.
+                          `LostAccessChanges` goes on although their last changes
+                          are in no backup. `OpenAccess` leaves authentication disabled.
+                          `LostLimits` goes on without tenant limits. `WithheldObjects`
                           skips objects that the store denies or keeps in an archive
-                          tier. `spec.auth` implies `LostAccessChanges` and `OpenAccess`,
-                          because the operator applies it again.
+                          tier. `spec.auth` implies `OpenAccess`, because the operator
+                          applies it again.
                         items:
                           maxLength: 32
                           pattern: ^(OldAccess|LostAccessChanges|OpenAccess|LostLimits|WithheldObjects)$
@@ -3662,8 +3692,8 @@ spec:
                           later restores choose a `Replacement` and skip a `Copy`.
                           Without a role, they ask which one to choose. Defaults to
                           `Replacement` if a cluster with this namespace and name
-                          wrote the backups. After the restore, change it with `kvorumctl
-                          backup declare`.
+                          in this Kubernetes cluster wrote the backups. If it is still
+                          open after the restore, set it with `kubectl kvorum declare`.
                         enum:
                         - Replacement
                         - Copy
@@ -4735,12 +4765,12 @@ spec:
                 type: array
               featureLevel:
                 description: 'Highest feature level the cluster may enable: 0 is Kvorum
-                  0.1, 1 is 0.2, 2 is 0.3, 3 is 0.4, and 4 is 0.5. If unset, the level
-                  rises as soon as all members support it. Set it to the current level
-                  before an upgrade to keep rollback possible. A raised level cannot
-                  be lowered. Changing it triggers a rolling update.'
+                  0.1, 1 is 0.2, 2 is 0.3, 3 is 0.4, 4 is 0.5, and 5 is 0.8. If unset,
+                  the level rises as soon as all members support it. Set it to the
+                  current level before an upgrade to keep rollback possible. A raised
+                  level cannot be lowered. Changing it triggers a rolling update.'
                 format: int32
-                maximum: 4
+                maximum: 5
                 minimum: 0
                 nullable: true
                 type: integer
@@ -8464,13 +8494,13 @@ spec:
                     properties:
                       accept:
                         description: Risks that must not stop the restore. `OldAccess`
-                          uses the restored point's users and roles in place of the
-                          newest. `LostAccessChanges` goes on although their last
-                          changes are in no backup. `OpenAccess` leaves authentication
-                          disabled. `LostLimits` goes on without tenant limits. `WithheldObjects`
+                          uses the base backup's users and roles in place of the newest.
+                          `LostAccessChanges` goes on although their last changes
+                          are in no backup. `OpenAccess` leaves authentication disabled.
+                          `LostLimits` goes on without tenant limits. `WithheldObjects`
                           skips objects that the store denies or keeps in an archive
-                          tier. `spec.auth` implies `LostAccessChanges` and `OpenAccess`,
-                          because the operator applies it again.
+                          tier. `spec.auth` implies `OpenAccess`, because the operator
+                          applies it again.
                         items:
                           maxLength: 32
                           pattern: ^(OldAccess|LostAccessChanges|OpenAccess|LostLimits|WithheldObjects)$
@@ -8552,7 +8582,8 @@ spec:
                       role:
                         description: Whether this cluster replaces the one that was
                           backed up, or is a copy of it. Defaults to `Replacement`
-                          if a cluster with this namespace and name wrote the backups.
+                          if a cluster with this namespace and name in this Kubernetes
+                          cluster wrote the backups.
                         enum:
                         - Replacement
                         - Copy
@@ -10029,7 +10060,7 @@ spec:
                 type: object
               featureLevel:
                 description: Feature level of the cluster. Level 1 needs Kvorum 0.2
-                  or later, 2 needs 0.3, 3 needs 0.4, and 4 needs 0.5.
+                  or later, 2 needs 0.3, 3 needs 0.4, 4 needs 0.5, and 5 needs 0.8.
                 format: int32
                 maximum: 2147483647
                 minimum: -2147483648
@@ -10549,7 +10580,7 @@ spec:
                 properties:
                   access:
                     description: Where the users and roles come from, and which of
-                      them differ from the restored point's. Absent if none does.
+                      them differ from the base backup's. Absent if none does.
                     maxLength: 1024
                     nullable: true
                     type: string
@@ -10830,10 +10861,6 @@ spec:
                         items:
                           description: The histories in one store.
                           properties:
-                            hasOpenRole:
-                              description: True if one of `latest` may be a copy of
-                                another, because it has no declared role.
-                              type: boolean
                             histories:
                               description: IDs of the histories, newest first.
                               items:
@@ -11552,7 +11579,7 @@ spec:
                 properties:
                   access:
                     description: Where the users and roles come from, and which of
-                      them differ from the restored point's. Absent if none does.
+                      them differ from the base backup's. Absent if none does.
                     maxLength: 1024
                     nullable: true
                     type: string
@@ -11719,10 +11746,6 @@ spec:
                         items:
                           description: The histories in one store.
                           properties:
-                            hasOpenRole:
-                              description: True if one of `latest` may be a copy of
-                                another, because it has no declared role.
-                              type: boolean
                             histories:
                               description: IDs of the histories, newest first.
                               items:
@@ -12133,6 +12156,10 @@ rules:
     verbs: [get, list, watch]
   - apiGroups: [""]
     resources: [persistentvolumes]
+    verbs: [get]
+  - apiGroups: [""]
+    resources: [namespaces]
+    resourceNames: [kube-system]
     verbs: [get]
   - apiGroups: [storage.k8s.io]
     resources: [storageclasses]

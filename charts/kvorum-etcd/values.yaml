@@ -138,7 +138,7 @@ operator:
     tag: ""
     digest: ""
     pullPolicy: IfNotPresent
-  # Grant cluster-wide read access to Nodes, PersistentVolumes, StorageClasses and Leases.
+  # Grant cluster-wide read access to Nodes, PersistentVolumes, StorageClasses, Leases and the namespace kube-system.
   clusterRole: true
   resources:
     requests:

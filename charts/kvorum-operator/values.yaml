@@ -41,7 +41,7 @@ rbac:
   create: true
   # Aggregate KvorumCluster permissions into the built-in view, edit and admin roles.
   aggregate: true
-  # Grant cluster-wide read access to Nodes, PersistentVolumes, StorageClasses and Leases.
+  # Grant cluster-wide read access to Nodes, PersistentVolumes, StorageClasses, Leases and the Namespace kube-system.
   nodes: true
 
 # Install the admission policies that enforce spec.deletionProtection. Without them, the field has no effect.

@@ -78,7 +78,7 @@ write_etcd_archive() {
   install -m 644 "$root/LICENSE" "$directory"
   print_page docs/hosts/install.md >"$directory/README.md"
   print_page docs/reference/kvorumctl.md >"$directory/README-etcdctl.md"
-  print_page docs/backups/restore.md >"$directory/README-etcdutl.md"
+  print_page docs/hosts/snapshots.md >"$directory/README-etcdutl.md"
   mkdir "$directory/Documentation"
   { print_page docs/reference/server.md && echo && print_page docs/reference/flags.md; } >"$directory/Documentation/configuration.md"
   pack "$work/output/$name.tar.gz" --directory "$work" "$name"

@@ -148,6 +148,7 @@ fn data_of_0_7_keeps_its_tenants_and_times_and_stays_readable_for_0_5() {
 fn assert_keeps_tenants_and_times(release: &str) {
     kvorum_test(LIMIT, async |ctx| {
         let (mut member, golden) = golden_member(ctx, release);
+        member.flags.push("--kvorum-max-feature-level=4".into());
         member.start();
         member.ready().await;
         let tenants = read_json(&golden.join("tenants.json"));

@@ -74,6 +74,7 @@ const STANDALONE: &[(&str, &str, Standalone)] = &[
     ("backups", "backup-volume", crate::backups::volume),
     ("backups", "backup-adoption", crate::disasters::adoption),
     ("backups", "backup-recreated-namespace", crate::disasters::recreated_namespace),
+    ("backups", "backup-rehearsal", crate::disasters::rehearsal),
     ("backups", "archiver-rotation", crate::archiver::rotation),
     ("backups", "archiver-drain", crate::archiver::drain),
     ("backups", "archiver-node-lost", crate::archiver::node_lost),

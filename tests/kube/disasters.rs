@@ -56,8 +56,8 @@ pub(crate) fn recreated_namespace(bench: &'static Bench) -> Result<()> {
     plugin.prints("status phoenix", &format!(r#""acknowledgedHistories":["{lost}"]"#))?;
 
     let latest = restore(bench, "latest", 1, json!({ "schedule": { "name": "yearly" } }))?;
-    latest.wait_status(&["AmbiguousHistory", "restore.history", &lost])?;
-    ensure!(latest.etcdctl(&["get", "key"]).is_err(), "an ambiguous restore serves reads");
+    latest.wait_ready(1)?;
+    ensure_value(&latest, "saved")?;
     latest.delete()?;
     let command = format!("restore selected --schedule=yearly --history={lost} --timeout=3m");
     plugin.prints(&command, &format!("revision 2 of history {lost} as of 20"))?;
@@ -129,4 +129,54 @@ fn apply_without_status(bench: &'static Bench, export: &Value) -> Result<Resourc
     let manifest = json!({ "apiVersion": export["apiVersion"], "kind": BACKUP, "metadata": metadata, "spec": export["spec"] });
     bench.apply(&manifest.to_string())?;
     Ok(Resource::named(bench, BACKUP, &name))
+}
+
+/// A rehearsal beside production saves to the same store. Its schedule reports that until the plugin declares its role.
+pub(crate) fn rehearsal(bench: &'static Bench) -> Result<()> {
+    let store = block_on(ObjectStore::start())?;
+    bench.apply(&store.secret(NAMESPACE).to_string())?;
+    let create_schedule = |name, cluster: &str| {
+        let spec = json!({ "clusterName": cluster, "schedule": "@annually", "store": store.spec("shared") });
+        Resource::create(bench, SCHEDULE, name, spec)
+    };
+    let production = Cluster::create(bench, "production", "{replicas: 1}")?;
+    production.wait_ready(1)?;
+    production.etcdctl(&["put", "key", "saved"])?;
+    let nightly = create_schedule("nightly", production.name)?;
+    nightly.wait("HistoriesKnown", "NoUnrelatedHistory")?;
+    let site = text(
+        &serde_json::from_str::<Value>(&bench.kubectl(&["get", "namespace/kube-system", "-ojson"])?)?["metadata"]
+            ["uid"],
+    );
+    for key in block_on(store.keys("shared/backups/"))?.iter().filter(|key| key.ends_with("manifest.json")) {
+        let manifest: Value = serde_json::from_slice(&block_on(store.read(key))?)?;
+        ensure!(manifest["site"] == site, "{manifest}");
+    }
+
+    let rehearsal = restore(bench, "rehearsal", 1, json!({ "store": store.spec("shared") }))?;
+    rehearsal.wait_ready(1)?;
+    rehearsal.etcdctl(&["put", "key", "rehearsed"])?;
+    let schedule = create_schedule("rehearsed", rehearsal.name)?;
+    let status = schedule.wait("HistoriesKnown", "RoleUndeclared")?;
+    schedule.wait("Ready", "Scheduled")?;
+    ensure!(status.to_string().contains("kubectl kvorum declare rehearsal --replace"), "{status}");
+
+    let plugin = Plugin::install(bench)?;
+    plugin.fails("declare production --copy", "reports no undeclared history")?;
+    plugin.prints("declare rehearsal --copy", "Declared.")?;
+    schedule.wait("HistoriesKnown", "NoUnrelatedHistory")?;
+    schedule.delete()?;
+    rehearsal.delete()?;
+    nightly.delete()?;
+    production.delete()?;
+
+    let restored = restore(bench, "production", 1, json!({ "store": store.spec("shared") }))?;
+    restored.wait_ready(1)?;
+    ensure_value(&restored, "saved")?;
+    let nightly = create_schedule("nightly", restored.name)?;
+    nightly.wait("HistoriesKnown", "NoUnrelatedHistory")?;
+    nightly.delete()?;
+    bench.kubectl(&["delete", "kvb", "--all"])?;
+    bench.kubectl(&["delete", "secret", "s3-credentials"])?;
+    restored.delete()
 }

@@ -154,7 +154,10 @@ pub(crate) fn checks_and_access(bench: &'static Bench) -> Result<()> {
     // The archiver records a change of access before the next revision. The checks must find it in the store.
     plugin.prints("ctl orders -- put key open", "OK")?;
     fixture.wait_archived(fixture.ensure_value("key", "open")?)?;
-    // Without spec.auth, nothing applies the later changes of users again.
+    // Without the stored rules, the archive shows only that the users have changed.
+    for key in block_on(store.keys("orders/rules/"))? {
+        block_on(store.remove(&key))?;
+    }
     let pods = db.uids("pods")?;
     let accepting = format!("{restore} --accept=LostAccessChanges");
     plugin.fails(restore, "--yes --timeout=4m --accept=LostAccessChanges")?;

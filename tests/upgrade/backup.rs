@@ -87,6 +87,43 @@ fn the_old_kvorumctl_restores_and_prunes_a_current_store() {
     });
 }
 
+/// Helper Pods run their cluster's image, so both releases write to one store and restore from it.
+#[test]
+fn both_releases_follow_each_other_s_replacements() {
+    kvorum_test(Duration::from_secs(180), async |ctx| {
+        let programs = [crate::old_program("kvorumctl"), std::path::PathBuf::from(program("kvorumctl"))];
+        let start = async |flags: &[&str]| {
+            let flags = flags.iter().map(|flag| (*flag).to_owned()).collect();
+            let mut cluster =
+                Cluster::prepare(ctx, ClusterConfig { members: 1, flags, ..ClusterConfig::default() });
+            cluster.members[0].start();
+            cluster.members[0].ready().await;
+            cluster
+        };
+        let mut cluster = start(&[]).await;
+        // Each is the release that saves, and the one that restores.
+        for (round, (saver, restorer)) in
+            [(0, 1), (1, 0), (0, 0), (1, 1), (0, 1), (1, 0)].into_iter().enumerate()
+        {
+            cluster.put("key", &round.to_string()).await;
+            let save =
+                format!("save --schedule=s --keep-last=1 --endpoints={}", cluster.members[0].client_url);
+            succeed(ctx, &programs[saver], &save).await;
+            cluster.members[0].kill();
+            cluster = start(&["--kvorum-standby"]).await;
+            let target = &cluster.members[0];
+            succeed(
+                ctx,
+                &programs[restorer],
+                &format!("restore --replace --endpoints={}", target.client_url),
+            )
+            .await;
+            let value = retry(async || target.client().value("key".into()).await).await.unwrap().unwrap();
+            assert_eq!(value, round.to_string());
+        }
+    });
+}
+
 /// Retention spares recent objects, even those that it takes for the remains of a failed upload.
 fn make_old(store: &Path) {
     let touch = "-exec touch -t 202001010000 {} +".split(' ');

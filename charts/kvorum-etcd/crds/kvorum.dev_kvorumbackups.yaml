@@ -1045,14 +1045,25 @@ spec:
                       type: object
                     type: array
                   openRole:
-                    description: A history that may be a copy, and has no declared role. A restore asks which history to choose until it has one.
+                    description: A history whose role is undeclared. Until it has one, a restore may have to ask which history to choose.
                     nullable: true
                     properties:
+                      doubt:
+                        default: Source
+                        description: '`Source` if it has the original''s data, `Schedule` if it only shares a schedule with it, and `Replaced` if the original has replaced it.'
+                        enum:
+                        - Source
+                        - Schedule
+                        - Replaced
+                        type: string
                       history:
-                        description: ID of the history to declare with `kvorumctl backup declare`.
+                        description: ID of the history to declare with `kubectl kvorum declare`.
                         type: string
                       original:
                         description: ID of the history that it replaces or copies.
+                        type: string
+                      token:
+                        description: 'A KvorumBackup with the annotation `kvorum.dev/confirm: replace-TOKEN` or `copy-TOKEN` declares the role. Each token counts once. Absent if the cluster runs Kvorum 0.7.'
                         type: string
                     required:
                     - history

@@ -481,12 +481,12 @@ groups:
         for: 5m
         labels: {severity: warning}
         # Action: The cluster may have been recreated empty, so first check that it has your keys. Then [restore,
-        # acknowledge or delete the other history](docs/backups/archive.md#unrelated-histories).
+        # declare, acknowledge or delete the other history](docs/backups/archive.md#unrelated-histories).
         annotations:
           summary: A backup store holds data that its cluster does not continue.
           description: >-
-            The store of schedule {{ $labels.schedule }} has an unrelated history.
-            {{ $labels.namespace }}/{{ $labels.kvorum_cluster }} may have been recreated without its data.
+            The store of schedule {{ $labels.schedule }} has a history that
+            {{ $labels.namespace }}/{{ $labels.kvorum_cluster }} has not replaced. Its condition HistoriesKnown says what to do.
 
       - alert: KvorumArchiveLagging
         expr: |-

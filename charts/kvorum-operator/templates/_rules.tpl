@@ -60,13 +60,17 @@
   verbs: [create, patch]
 {{- end -}}
 
-{{/* Optional cluster-wide permissions: to detect drained or lost nodes, to expand volumes, and to see that another operator has stopped. */}}
+{{/* Optional cluster-wide permissions: to detect drained or lost nodes, to expand volumes, to see that another operator has stopped, and to tell this Kubernetes cluster's backups from another's. */}}
 {{- define "kvorum.clusterRules" -}}
 - apiGroups: [""]
   resources: [nodes]
   verbs: [get, list, watch]
 - apiGroups: [""]
   resources: [persistentvolumes]
+  verbs: [get]
+- apiGroups: [""]
+  resources: [namespaces]
+  resourceNames: [kube-system]
   verbs: [get]
 - apiGroups: [storage.k8s.io]
   resources: [storageclasses]

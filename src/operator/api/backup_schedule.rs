@@ -87,7 +87,8 @@ pub struct KvorumBackupScheduleSpec {
     pub retention: Option<BackupRetention>,
 
     /// IDs of unrelated histories that you expect in the store, from `status.unrelatedHistories`. Any other one
-    /// keeps a new cluster from starting empty, and makes the condition `HistoriesKnown` false. Quote each ID. This field deletes nothing.
+    /// keeps a new cluster from starting empty, and makes the condition `HistoriesKnown` false. A restore passes over them. Quote each ID.
+    /// This field deletes nothing.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 256), inner(length(max = 16), regex(pattern = r"^[0-9a-f]{16}$")))]
     pub acknowledged_histories: Vec<String>,

@@ -87,11 +87,11 @@ pub struct KvorumClusterSpec {
     #[schemars(length(min = 1, max = 512))]
     pub image: Option<String>,
 
-    /// Highest feature level the cluster may enable: 0 is Kvorum 0.1, 1 is 0.2, 2 is 0.3, 3 is 0.4, and 4 is 0.5.
+    /// Highest feature level the cluster may enable: 0 is Kvorum 0.1, 1 is 0.2, 2 is 0.3, 3 is 0.4, 4 is 0.5, and 5 is 0.8.
     /// If unset, the level rises as soon as all members support it. Set it to the current level before an
     /// upgrade to keep rollback possible. A raised level cannot be lowered. Changing it triggers a rolling update.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(range(min = 0, max = 4))]
+    #[schemars(range(min = 0, max = 5))]
     pub feature_level: Option<i32>,
 
     /// Raft heartbeat interval and election timeout. Tune them to the latency between members.

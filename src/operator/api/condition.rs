@@ -484,7 +484,7 @@ pub enum ConditionReason {
     ImportCompleted,
     /// The cluster adopted volumes that already contain data, so nothing was imported.
     /// Action: To import, create a cluster with another name. To
-    /// [keep that data](docs/backups/restore.md#reuse-a-clusters-name), edit `spec.bootstrap` as the message says.
+    /// [keep that data](docs/fix/restore.md#reuse-a-clusters-name), edit `spec.bootstrap` as the message says.
     ExistingDataKept,
     /// The backup, schedule or snapshot to restore does not exist.
     /// Action: Correct the resource name, PVC, URL, backup ID or path.
@@ -524,11 +524,11 @@ pub enum ConditionReason {
     BackupSuspect,
     /// A KvorumBackupSchedule of the cluster has, or may have, newer data than the source in `spec.bootstrap`.
     /// Action: [Restore the newer data, or confirm the older
-    /// source](docs/backups/restore.md#if-a-schedule-has-newer-data).
+    /// source](docs/fix/restore.md#if-a-schedule-has-newer-data).
     NewerBackupExists,
     /// A new cluster does not start empty, because the store of its schedule has a history that is not acknowledged.
     /// Action: [Restore that history, or acknowledge it to start
-    /// empty](docs/backups/restore.md#a-new-cluster-finds-backups).
+    /// empty](docs/fix/restore.md#a-new-cluster-finds-backups).
     BackupsExist,
     /// A new cluster does not start empty, because the PVC of the etcd that it replaces still exists.
     /// Action: Revert a change of the subchart's alias, `nameOverride` or `fullnameOverride`. Otherwise [migrate the
@@ -543,10 +543,10 @@ pub enum ConditionReason {
     StandbyAbandoned,
     /// A new cluster does not start empty, because a backup store cannot be read or lacks the selected data.
     /// Action: Correct the store's settings, or create the missing Secret, bucket or PVC. You can also [start
-    /// empty](docs/backups/restore.md#a-new-cluster-finds-backups).
+    /// empty](docs/fix/restore.md#a-new-cluster-finds-backups).
     StoreUnreadable,
     /// The retained volumes were restored from another point than `spec.bootstrap.restore` selects.
-    /// Action: [Keep or discard the volumes](docs/backups/restore.md#correct-a-restore).
+    /// Action: [Keep or discard the volumes](docs/fix/restore.md#correct-a-restore).
     RestorePointDiffers,
     /// The volumes are copies from another namespace or cluster, and no member serves until you confirm.
     /// Action: [Make the copy independent](docs/fix/operator-stuck.md#make-the-copy-independent). If you wanted no

@@ -15,7 +15,7 @@ pub struct UnrelatedHistories {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub newest: Vec<StoredHistory>,
 
-    /// A history that may be a copy, and has no declared role. A restore asks which history to choose until it has one.
+    /// A history whose role is undeclared. Until it has one, a restore may have to ask which history to choose.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub open_role: Option<OpenRole>,
 
@@ -26,11 +26,30 @@ pub struct UnrelatedHistories {
 /// Two histories of which either may be production.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 pub struct OpenRole {
-    /// ID of the history to declare with `kvorumctl backup declare`.
+    /// ID of the history to declare with `kubectl kvorum declare`.
     pub history: String,
 
     /// ID of the history that it replaces or copies.
     pub original: String,
+
+    /// `Source` if it has the original's data, `Schedule` if it only shares a schedule with it, and `Replaced` if the
+    /// original has replaced it.
+    #[serde(default)]
+    pub doubt: RoleDoubt,
+
+    /// A KvorumBackup with the annotation `kvorum.dev/confirm: replace-TOKEN` or `copy-TOKEN` declares the role. Each
+    /// token counts once. Absent if the cluster runs Kvorum 0.7.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub token: String,
+}
+
+/// Why the role of a history is open.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum RoleDoubt {
+    #[default]
+    Source,
+    Schedule,
+    Replaced,
 }
 
 /// The newest point of one history.

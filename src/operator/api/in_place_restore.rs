@@ -55,15 +55,14 @@ pub struct InPlaceRestore {
     pub history: Option<String>,
 
     /// Whether this cluster replaces the one that was backed up, or is a copy of it. Defaults to `Replacement` if a
-    /// cluster with this namespace and name wrote the backups.
+    /// cluster with this namespace and name in this Kubernetes cluster wrote the backups.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role: Option<crate::RestoreRole>,
 
-    /// Risks that must not stop the restore. `OldAccess` uses the restored point's users and roles in place of the
+    /// Risks that must not stop the restore. `OldAccess` uses the base backup's users and roles in place of the
     /// newest. `LostAccessChanges` goes on although their last changes are in no backup. `OpenAccess` leaves
     /// authentication disabled. `LostLimits` goes on without tenant limits. `WithheldObjects` skips objects that the store
-    /// denies or keeps in an archive tier. `spec.auth` implies `LostAccessChanges` and `OpenAccess`, because
-    /// the operator applies it again.
+    /// denies or keeps in an archive tier. `spec.auth` implies `OpenAccess`, because the operator applies it again.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), inner(length(max = 32), regex(pattern = RISK_PATTERN)))]
     pub accept: Vec<String>,

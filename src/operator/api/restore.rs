@@ -99,16 +99,15 @@ pub struct RestoreBootstrap {
 
     /// Whether this cluster replaces the one that was backed up, or is a copy of it. If both back up to one store, later
     /// restores choose a `Replacement` and skip a `Copy`. Without a role, they ask which one to choose. Defaults to
-    /// `Replacement` if a cluster with this namespace and name wrote the backups. After the restore,
-    /// change it with `kvorumctl backup declare`.
+    /// `Replacement` if a cluster with this namespace and name in this Kubernetes cluster wrote the backups. If it is
+    /// still open after the restore, set it with `kubectl kvorum declare`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role: Option<RestoreRole>,
 
-    /// Risks that must not stop the restore. `OldAccess` uses the restored point's users and roles in place of the
+    /// Risks that must not stop the restore. `OldAccess` uses the base backup's users and roles in place of the
     /// newest. `LostAccessChanges` goes on although their last changes are in no backup. `OpenAccess` leaves
     /// authentication disabled. `LostLimits` goes on without tenant limits. `WithheldObjects` skips objects that the store
-    /// denies or keeps in an archive tier. `spec.auth` implies `LostAccessChanges` and `OpenAccess`, because
-    /// the operator applies it again.
+    /// denies or keeps in an archive tier. `spec.auth` implies `OpenAccess`, because the operator applies it again.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), inner(length(max = 32), regex(pattern = RISK_PATTERN)))]
     pub accept: Vec<String>,
@@ -266,7 +265,7 @@ pub struct ImportStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub completion_time: Option<Time>,
 
-    /// Where the users and roles come from, and which of them differ from the restored point's. Absent if none does.
+    /// Where the users and roles come from, and which of them differ from the base backup's. Absent if none does.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 1024))]
     pub access: Option<String>,

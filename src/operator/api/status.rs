@@ -119,7 +119,8 @@ pub struct KvorumClusterStatus {
     #[schemars(length(max = 64))]
     pub kvorum_version: Option<String>,
 
-    /// Feature level of the cluster. Level 1 needs Kvorum 0.2 or later, 2 needs 0.3, 3 needs 0.4, and 4 needs 0.5.
+    /// Feature level of the cluster. Level 1 needs Kvorum 0.2 or later, 2 needs 0.3, 3 needs 0.4, 4 needs 0.5, and 5
+    /// needs 0.8.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub feature_level: Option<i32>,
 

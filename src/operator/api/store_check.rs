@@ -67,10 +67,6 @@ pub struct StoreListing {
     #[schemars(length(max = 256), inner(length(max = 16)))]
     pub latest: Vec<String>,
 
-    /// True if one of `latest` may be a copy of another, because it has no declared role.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub has_open_role: bool,
-
     /// Why the store may have more histories.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 1024))]

@@ -66,7 +66,7 @@ fn every_int32_is_bounded() {
     }
     assert!(check(&schema()) > 20);
     let level = &schema()["properties"]["spec"]["properties"]["featureLevel"];
-    assert_eq!((level["minimum"].as_f64(), level["maximum"].as_f64()), (Some(0.0), Some(4.0)));
+    assert_eq!((level["minimum"].as_f64(), level["maximum"].as_f64()), (Some(0.0), Some(5.0)));
 }
 
 /// Client-side `kubectl apply` stores the JSON in an annotation, which is limited to 256 KiB.

@@ -142,7 +142,7 @@ reasons! {
         ArchiverLost,
         /// An encrypted backup started a new history, because it has another digest key.
         /// Action: Keep the Secret `NAME-digest-key` from now on, because [each new key starts a
-        /// history](docs/backups/encryption-and-drills.md#share-the-digest-key-between-writers).
+        /// history](docs/backups/encryption.md#share-the-digest-key-between-writers).
         DigestKeyChanged,
     }
 }
@@ -214,7 +214,7 @@ reasons! {
         /// Action: Check that the cluster has your keys. Then [restore, acknowledge or delete that
         /// history](docs/backups/archive.md#unrelated-histories).
         UnrelatedHistory,
-        /// `HistoriesKnown`: a history in the store is not declared as a replacement or a copy of its original.
+        /// `HistoriesKnown`: a cluster has saved to the store, and it is open whether it is production or a copy.
         /// Action: [Declare which it is](docs/backups/restore.md#replacements-and-copies) with the command in the
         /// message.
         RoleUndeclared,
@@ -238,14 +238,14 @@ reasons! {
         /// Action: No action is needed.
         Decrypted,
         /// `DecryptionVerified`: backups work, but no drill has shown that you hold their private key.
-        /// Action: [Run a drill with that key](docs/backups/encryption-and-drills.md#prove-that-the-key-works).
+        /// Action: [Run a drill with that key](docs/backups/encryption.md#prove-that-the-key-works).
         NeverDecrypted,
         /// A setting is invalid.
         /// Action: Fix the setting that the message names.
         InvalidSpec,
         /// Nothing is stored, because plaintext would follow an encrypted backup.
         /// Action: Set `store.encryption` again, or [turn encryption
-        /// off](docs/backups/encryption-and-drills.md#turn-encryption-off).
+        /// off](docs/backups/encryption.md#turn-encryption-off).
         EncryptionOmitted,
         /// The cluster does not exist in this namespace.
         /// Action: Create the resource in the cluster's namespace, and check `spec.clusterName`.
@@ -260,8 +260,8 @@ reasons! {
         /// Action: Wait. Backups start when the cluster serves.
         ClusterStarting,
         /// The cluster waits for you to choose its data. It [has found backups or cannot read its
-        /// store](docs/backups/restore.md#a-new-cluster-finds-backups), or has [volumes from another
-        /// restore](docs/backups/restore.md#correct-a-restore).
+        /// store](docs/fix/restore.md#a-new-cluster-finds-backups), or has [volumes from another
+        /// restore](docs/fix/restore.md#correct-a-restore).
         /// Action: Do what the cluster's `status.nextStep` says.
         ClusterWaiting,
         /// The cluster is not available.

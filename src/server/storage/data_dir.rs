@@ -28,7 +28,7 @@ pub enum OpenError {
     Held { folder: PathBuf },
     #[error(
         "data-dir {folder}: contains etcd data ({found}). Run etcdctl snapshot save against etcd, and \
-         restore that file into an empty directory with kvorumctl snapshot restore (docs/backups/restore.md)"
+         restore that file into an empty directory with kvorumctl snapshot restore (docs/hosts/snapshots.md)"
     )]
     Foreign { folder: PathBuf, found: String },
     #[error("data-dir {folder}: {source}")]

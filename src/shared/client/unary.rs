@@ -118,6 +118,10 @@ unary_requests!("Clients", kvorumpb, {
     Drain(DrainClientsRequest) -> DrainClientsResponse, Never;
 });
 
+unary_requests!("Backup", kvorumpb, {
+    Rules(RulesRequest) -> RulesResponse, Safe;
+});
+
 unary_requests!("Timeline", kvorumpb, {
     Get(TimelineRequest) -> TimelineResponse, Safe;
     Hold(HoldRequest) -> HoldResponse, Safe;

@@ -62,6 +62,13 @@ impl Client {
         self.with_sign_in(Some(user), true, Entry::NotAsked)
     }
 
+    /// Returns a client that does not log in.
+    #[must_use]
+    pub fn without_user(mut self) -> Client {
+        self.sign_in = None;
+        self
+    }
+
     fn with_sign_in(mut self, user: Option<User>, ignores_mark: bool, entry: Entry) -> Client {
         self.sign_in = Some(Arc::new(SignIn { user, ignores_mark, entry: Mutex::new(entry) }));
         self

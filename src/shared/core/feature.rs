@@ -19,12 +19,13 @@ use crate::types::Release;
 pub struct FeatureLevel(pub u32);
 
 /// The first release that supports each level, indexed by level.
-const FIRST_RELEASES: [Release; 5] = [
+const FIRST_RELEASES: [Release; 6] = [
     Release { major: 0, minor: 1 },
     Release { major: 0, minor: 2 },
     Release { major: 0, minor: 3 },
     Release { major: 0, minor: 4 },
     Release { major: 0, minor: 5 },
+    Release { major: 0, minor: 8 },
 ];
 
 /// The level that a peer's binary must support.
@@ -35,6 +36,8 @@ impl FeatureLevel {
     pub const BASE: Self = Self(0);
     /// The highest level that this release supports.
     pub const LATEST: Self = Self(FIRST_RELEASES.len() as u32 - 1);
+    /// The level from which a member reports its users, roles and tenant limits for the archive.
+    pub const RULES: Self = Self(5);
 
     /// Returns the first release that supports this level, or `None` if the level is newer than this release.
     pub fn first_release(self) -> Option<Release> {

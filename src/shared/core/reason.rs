@@ -59,7 +59,7 @@ pub enum ReasonCode {
     /// Action: Mount the member's own volume, or [replace the member](docs/hosts/members.md#replace-a-failed-member).
     DataLost,
     /// The initial members were not restored from the same snapshot.
-    /// Action: [Restore again](docs/backups/restore.md#if-a-restored-member-does-not-start), from one snapshot.
+    /// Action: [Restore again](docs/hosts/snapshots.md#if-a-restored-member-does-not-start), from one snapshot.
     SnapshotMismatch,
     /// The data directory is a [copy](docs/hosts/members.md#move-or-copy-a-member): its member runs on another
     /// directory, or has done so since the copy was made.

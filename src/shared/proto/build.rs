@@ -3,13 +3,14 @@
 use std::io::{Error, Result};
 use std::path::PathBuf;
 
-const FILES: [&str; 11] = [
+const FILES: [&str; 12] = [
     "rpc.proto",
     "auth_service.proto",
     "lock.proto",
     "election.proto",
     "command.proto",
     "drain.proto",
+    "backup.proto",
     "health.proto",
     "standby.proto",
     "tenant.proto",

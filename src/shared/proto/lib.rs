@@ -33,7 +33,7 @@ pub mod v3electionpb {
     tonic::include_proto!("v3electionpb");
 }
 
-/// The Standby service, which imports data for restore and migration, and the Usage, Timeline and Tenants services (`kvorumpb`).
+/// The Standby service, which imports data for restore and migration, and the Backup, Usage, Timeline and Tenants services (`kvorumpb`).
 pub mod kvorumpb {
     tonic::include_proto!("kvorumpb");
 }

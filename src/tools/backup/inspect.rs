@@ -5,7 +5,7 @@ use std::path::Path;
 
 use jiff::Timestamp;
 use kvorum_core::transfer::{
-    Accepted, AccessNote, BackupInfo, FailureReason as Reason, Gap, HistorySummary, OpenRole, Window,
+    Accepted, AccessNote, BackupInfo, Doubt, FailureReason as Reason, Gap, HistorySummary, OpenRole, Window,
 };
 use serde::Serialize;
 
@@ -23,6 +23,7 @@ use crate::restore::withheld::{self, Purpose};
 use crate::restore::{Planned, Preview, Selection, access, preview, served};
 use crate::scanner::check_backup;
 use crate::store::Store;
+use crate::succession::Question;
 use crate::{download, drilled_keys, plaintext, segments};
 
 /// Limits the warning about withheld objects, so that it does not displace the histories.
@@ -86,14 +87,13 @@ pub struct ListedHistory {
     pub summary: HistorySummary,
     pub cluster_id: String,
     pub epoch: String,
-    /// The IDs of the histories in the store that this one continues.
+    /// The IDs of the histories in the store that this one has replaced.
     pub continues: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub role: Option<Role>,
     /// The history that is production's if this one is a copy. Set while no role decides that.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub may_be_copy_of: Option<String>,
-    /// The role to declare, which can be that of a history from which this one has its data.
     #[serde(skip)]
     pub open_role: Option<OpenRole>,
 }
@@ -156,13 +156,28 @@ fn listing(catalog: &Catalog, selection: &Selection) -> Listing {
     let mut backups: Vec<_> = selected.iter().flat_map(|history| &history.backups).collect();
     backups.sort_by_key(|backup| backup.time());
     let describe = |history: &History<'_>| {
-        let open_role = all.open_roles(history.id, selection.schedule.as_deref()).into_iter().next();
+        let succession = all.succession();
+        // A cluster that was replaced or set aside has a question only while it still saves.
+        let is_open = |open: &Question<'_>| {
+            (open.doubt != Doubt::Replaced || !succession.has_ended(history.id, open.other))
+                && !(open.doubt == Doubt::Schedule && succession.acknowledges(open.other, history.id))
+        };
+        let open_role =
+            succession.question(history.id).filter(is_open).map(|open| all.describe((history.id, open)));
+        let role = all.get(history.id).and_then(|whole| all.role(whole));
         ListedHistory {
             summary: history.summary(),
             cluster_id: history.timeline().cluster_id,
             epoch: history.timeline().epoch,
-            role: all.get(history.id).and_then(|whole| all.role(whole)),
-            continues: all.continued_by(history.id).into_iter().map(str::to_owned).collect(),
+            role: match succession.ids().any(|other| succession.is_copy_of(history.id, other)) {
+                true => Some(Role::Copy),
+                false => role.filter(|_| open_role.is_none()),
+            },
+            continues: succession
+                .ids()
+                .filter(|old| succession.has_ended(old, history.id))
+                .map(str::to_owned)
+                .collect(),
             may_be_copy_of: open_role.as_ref().map(|role| role.original.clone()),
             open_role,
         }

@@ -1,7 +1,8 @@
 //! Backups, change archives and restore.
 //!
 //! `save` and `archive` write the objects of `format` to a `store`. `catalog` reads what a store holds,
-//! `history` says whose data it is, and `retention` and `restore` plan from both with pure functions.
+//! `history` says whose data it is, `succession` which cluster has replaced which, and `retention` and `restore` plan
+//! from these with pure functions.
 //! A `drill` restores the latest point into a throwaway member, and compares its `digest` with the cluster's.
 //! A store carries the keys for `encryption`, so its readers decrypt by themselves.
 
@@ -11,6 +12,7 @@ mod progress;
 mod pipe;
 mod encryption;
 mod format;
+mod succession;
 mod store;
 mod segments;
 mod download;
@@ -21,6 +23,7 @@ mod catalog;
 mod legacy;
 mod history;
 mod member;
+mod rules;
 mod digest;
 mod upload;
 mod drilled_keys;
@@ -37,7 +40,7 @@ pub use archive::{ArchiveEvent, Archiver, Monitor};
 pub use drill::{DrillOptions, Drilled, Freshness, drill};
 pub use encryption::{Identities, Keys};
 pub use format::role::{Declaration, Role};
-pub use history::role::declare;
+pub use history::enter::declare;
 pub use inspect::{ListedBackup, ListedHistory, ListedWindow, Listing, Verification, fetch, list, verify};
 pub use member::parse_process_start;
 pub use plaintext::{EncryptionPolicy, require_encryption};
@@ -48,6 +51,7 @@ pub use retention::single::{DeleteOptions, delete_backup};
 pub use retention::{PruneOptions, Pruned, Retention, delete_history, prune};
 pub use save::{SaveOptions, Saved, save};
 pub use store::{Store, StoreConfig};
+pub use succession::Place;
 
 #[cfg(test)]
 mod tests;

@@ -21,6 +21,7 @@ use crate::format::layout::Timeline;
 use crate::format::role::Role;
 use crate::format::tenants::Table;
 use crate::history::identify::{Origin, Source};
+use crate::succession::Claim;
 
 const TIMELINE_LEVEL: FeatureLevel = FeatureLevel(4);
 const METRICS_TIMEOUT: Duration = Duration::from_secs(1);
@@ -40,6 +41,9 @@ pub(crate) struct Member {
     pub jumps: Vec<Jump>,
     times: Vec<kvorumpb::RevisionTimes>,
     pub role: Option<Role>,
+    claim: Option<Claim>,
+    /// The cluster reports its rules.
+    pub has_rules: bool,
     /// The member's peer URLs, if it may be a clone: it is the only voter, and not at its registered URLs. In a larger
     /// cluster, the probe's read shows that the other voters have admitted it.
     pub away_at: Option<String>,
@@ -79,8 +83,8 @@ impl Member {
         };
         let import = state.as_ref().and_then(|state| state.standby.as_ref());
         let origin = Origin::of(import, history.since_revision);
-        let is_lowered = import.is_some_and(|import| Label::parse(&import.source).is_lowered());
-        let role = import.and_then(|import| Label::parse(&import.source).role);
+        let label = import.map(|import| Label::parse(&import.source)).unwrap_or_default();
+        let has_rules = state.as_ref().is_some_and(|state| state.feature_level >= Some(FeatureLevel::RULES));
         let sole_voter = state.as_ref().filter(|state| state.position.config.voters.len() == 1);
         let away_at = sole_voter.and_then(|state| state.away_at.clone());
         let has_tables = state.as_ref().is_some_and(|state| state.feature_level >= Some(TIMELINE_LEVEL));
@@ -95,11 +99,13 @@ impl Member {
             client,
             timeline,
             position,
-            is_lowered,
+            is_lowered: label.is_lowered(),
             leaderships,
             jumps,
             times,
-            role,
+            role: label.role,
+            claim: label.role.map(|role| Claim::of(role, label.is_declared())),
+            has_rules,
             away_at,
             origin,
             has_diverged,
@@ -124,6 +130,8 @@ impl Member {
             leaderships: self.leaderships.as_ref(),
             times: &self.times,
             away_at: self.away_at.as_deref(),
+            place: None,
+            claim: self.claim,
         }
     }
 

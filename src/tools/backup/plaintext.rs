@@ -6,7 +6,7 @@
 //!
 //! A listing is enough for both: it shows the mark, and the name of an encrypted snapshot ends with `.age`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use futures::TryStreamExt;
@@ -71,7 +71,8 @@ pub(crate) async fn check_writer(store: &Store) -> Result<()> {
     )))
 }
 
-/// Fails if this writer would add plaintext after an encrypted backup: the newest of its schedule, or else of the store.
+/// Fails if this writer would add plaintext after an encrypted backup. That is the newest of its schedule, or for a manual
+/// backup the newest in the store. A first plaintext backup is refused if any schedule's newest is encrypted.
 pub(crate) fn check_newest(
     store: &Store,
     catalog: &Catalog,
@@ -81,19 +82,30 @@ pub(crate) fn check_newest(
     if store.keys.encrypts() {
         return Ok(());
     }
-    let own =
-        schedule.and_then(|name| Some((find_newest(catalog, schedule)?, format!("of schedule {name}"))));
-    let newest = own.or_else(|| Some((find_newest(catalog, None)?, "in the store".to_owned())));
-    let cause = match newest {
-        Some((Newest::Read(backup), scope)) if backup.manifest.is_encrypted() => {
-            format!("backup {}, the newest {scope}, is encrypted", backup.info().name)
+    let of_schedule = |name: &str| Some((find_newest(catalog, Some(name))?, format!("of schedule {name}")));
+    let candidates = match schedule.and_then(of_schedule) {
+        Some(own) => vec![own],
+        None => {
+            let is_first =
+                schedule.is_some() || catalog.backups.iter().all(|backup| backup.info().schedule.is_some());
+            let schedules = catalog.backups.iter().filter_map(|backup| backup.info().schedule.as_deref());
+            let others =
+                BTreeSet::from_iter(schedules.filter(|_| is_first)).into_iter().filter_map(of_schedule);
+            let newest = find_newest(catalog, None).map(|newest| (newest, "in the store".to_owned()));
+            newest.into_iter().chain(others).collect()
         }
-        Some((Newest::Unread(entry), scope)) if entry.is_encrypted() => format!(
+    };
+    let cause = candidates.into_iter().find_map(|(newest, scope)| match newest {
+        Newest::Read(backup) if backup.manifest.is_encrypted() => {
+            Some(format!("backup {}, the newest {scope}, is encrypted", backup.info().name))
+        }
+        Newest::Unread(entry) if entry.is_encrypted() => Some(format!(
             "backup {} is encrypted, and may be the newest {scope} ({:.350})",
             entry.name, entry.error.message
-        ),
-        _ => return Ok(()),
-    };
+        )),
+        Newest::Read(_) | Newest::Unread(_) => None,
+    });
+    let Some(cause) = cause else { return Ok(()) };
     accepted
         .require(Risk::Plaintext, format!("refusing to store plaintext, because {cause}; add --encrypt-to"))
 }

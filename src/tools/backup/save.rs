@@ -6,12 +6,13 @@
 //! The plain snapshot is checked during the upload, and the stored object is then compared with what was sent. So a
 //! save neither decompresses nor needs a private key.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use jiff::Timestamp;
 use kvorum_client::Client;
 use kvorum_core::transfer::{Accepted, BackupInfo, FailureReason as Reason, PruneResult, SaveResult};
+use kvorum_proto::kvorumpb::Rules;
 use kvorum_transfer::ScratchFile;
 use serde::Serialize;
 
@@ -20,17 +21,20 @@ use crate::catalog::{Backup, Catalog, infer};
 use crate::download::{self, ChecksumWriter};
 use crate::error::Result;
 use crate::format::layout::{self, Encryption, Manifest, Samples};
+use crate::format::role::Role;
 use crate::format::samples::{Sampler, Scan};
+use crate::format::tenants::Table;
 use crate::format::{key_digest, tenants};
-use crate::history::identify::Identity;
-use crate::history::{Histories, evidence};
+use crate::history::identify::{Identity, Source};
+use crate::history::{Histories, enter, evidence};
 use crate::member::{Member, read_tenant_limits};
 use crate::progress::{Progress, silent};
 use crate::retention::{Pruning, Retention, Scope};
 use crate::scanner::{Scanner, check_backup};
 use crate::store::Store;
+use crate::succession::Place;
 use crate::upload::{discard_snapshot, open_snapshot, upload_snapshot};
-use crate::{drilled_keys, plaintext};
+use crate::{drilled_keys, plaintext, rules};
 
 #[derive(Clone, Debug, Default)]
 pub struct SaveOptions {
@@ -45,8 +49,12 @@ pub struct SaveOptions {
     pub for_auth_change: bool,
     pub retention: Option<Retention>,
     pub accepted: Accepted,
-    /// The `NAMESPACE/NAME` of the cluster, if an operator runs it.
-    pub owner: Option<String>,
+    /// Set if an operator runs the cluster.
+    pub place: Option<Place>,
+    /// The IDs of the histories that the user expects beside this cluster's.
+    pub acknowledged: BTreeSet<String>,
+    /// A role, and the token of the open role that it answers.
+    pub answer: Option<(Role, String)>,
     pub scratch_dir: PathBuf,
     /// Gets the warnings that must come before the upload.
     pub warn: Option<fn(&[String])>,
@@ -110,16 +118,18 @@ pub async fn save(
     if catalog.backup(&manifest.info.name).is_err() {
         catalog.backups.push(Backup { manifest: manifest.clone(), intact: true, modified: Timestamp::now() });
     }
-    let kept = describe_older_histories(&catalog, &manifest);
+    let unrecorded = save.record_succession(&mut catalog, &manifest.info.history).await.err();
     let mut result = save.finish(catalog, &manifest).await;
     if let Some(pruned) = &mut result.pruned {
         pruned.deleted_backups += made_space.deleted_backups;
         pruned.deleted_segments += made_space.deleted_segments;
     }
     let mut saved = save.report(&manifest, result).await;
-    if saved.result.pruned.is_some() {
-        saved.warnings.extend(kept);
-    }
+    saved.warnings.extend(
+        unrecorded.map(|error| {
+            format!("the cluster's role was not recorded, so the next save tries again: {error}")
+        }),
+    );
     Ok(saved)
 }
 
@@ -160,7 +170,7 @@ impl Save<'_> {
         let key_changed = manifest.digest_key_changed.then(|| {
             format!(
                 "backup {} starts a new history, because the store's encrypted backups were written with another \
-                 digest key. Retention keeps the old history. Give all writers of the cluster the same --digest-key-file",
+                 digest key. It replaces the old history. Give all writers of the cluster the same --digest-key-file",
                 self.name
             )
         });
@@ -233,7 +243,7 @@ impl Save<'_> {
             ScratchFile::create(&self.options.scratch_dir)?;
         }
         let mut manifest = self.new_manifest(&member).await?;
-        let source = member.as_source();
+        let source = self.source(&member);
         // Corrupt records would start a new history, so the incarnation decides alone.
         let is_comparable = manifest.info.suspect.is_none() || manifest.incarnation.is_empty();
         let samples = match catalog.as_deref_mut() {
@@ -242,8 +252,7 @@ impl Save<'_> {
             }
             _ => BTreeMap::new(),
         };
-        let limits =
-            if member.leaderships.is_some() { read_tenant_limits(&member.client).await } else { None };
+        let (rules, limits) = read_settings(&member).await;
         let checks = ChecksumWriter::new(self.new_scanner(&samples));
         let sent = upload_snapshot(&member, self.store, &mut manifest, checks, self.progress).await?;
         let (key_digest, scan) = (sent.digest, self.verify_upload(sent.copy, sent.crc, &mut manifest).await);
@@ -265,12 +274,22 @@ impl Save<'_> {
         (manifest.min_revision, manifest.info.revision) = (scan.revision, scan.revision);
         (manifest.samples, manifest.auth) = (Some(scan.samples), Some(scan.auth));
         manifest.for_auth_change = self.options.for_auth_change;
-        manifest.owner.clone_from(&self.options.owner);
+        if let Some(Place { owner, site }) = self.options.place.clone() {
+            (manifest.owner, manifest.site) = (Some(owner), site);
+        }
         manifest.jumps.clone_from(&member.jumps);
         manifest.revisions_lowered = member.is_lowered;
         manifest.saved_by = Some(env!("CARGO_PKG_VERSION").to_owned());
         manifest.leaderships = manifest.leaderships.map(|table| table.up_to(scan.revision));
         (manifest.role, manifest.away_at) = (member.role, member.away_at.clone());
+        if let Some(catalog) = catalog.as_deref() {
+            enter::enter_backup(catalog, &mut manifest, &source, &self.options.acknowledged);
+            // Without this object, a restore takes the rules from the snapshot and the manifest.
+            if let Some(rules) = rules.filter(|_| manifest.info.suspect.is_none()) {
+                manifest.has_rules =
+                    rules::write(self.store, catalog, &manifest.info.history, &rules).await.is_ok();
+            }
+        }
         if let Some(key_digest) = key_digest.finish(scan.revision).await {
             key_digest::record(&mut manifest, key_digest, &self.store.keys);
         }
@@ -285,6 +304,21 @@ impl Save<'_> {
             discard_snapshot(self.store, &manifest).await;
         }
         stored
+    }
+
+    fn source<'a>(&'a self, member: &'a Member) -> Source<'a> {
+        Source { place: self.options.place.as_ref(), ..member.as_source() }
+    }
+
+    /// Stores the entries that the new manifest has, and the user's answer if its question is still open.
+    async fn record_succession(&self, catalog: &mut Catalog, id: &str) -> Result<()> {
+        enter::store_entries(self.store, catalog, id, Vec::new()).await?;
+        let Some((role, token)) = &self.options.answer else { return Ok(()) };
+        let open = Histories::of(catalog).unrelated_to(id).open_role;
+        match open.filter(|open| open.token == *token) {
+            Some(open) => enter::declare_in(self.store, catalog, &open.history, *role).await.map(drop),
+            None => Ok(()),
+        }
     }
 
     fn new_scanner(&self, expected: &BTreeMap<String, Samples>) -> Scanner {
@@ -345,7 +379,7 @@ impl Save<'_> {
     /// Finds the cluster's history from a snapshot that is not uploaded. Returns `None` if it must not prune.
     async fn identify_locally(&self, catalog: &mut Catalog) -> Result<Option<String>> {
         let (member, scratch) = (Member::choose(self.client).await?, &self.options.scratch_dir);
-        let (source, mut manifest) = (member.as_source(), Manifest::default());
+        let (source, mut manifest) = (self.source(&member), Manifest::default());
         let samples = evidence::read_samples(self.store, catalog, &source, scratch).await;
         let snapshot = open_snapshot(&member, &mut manifest, silent()).await?;
         let (identities, scanner) = (&self.store.keys.identities, self.new_scanner(&samples));
@@ -384,6 +418,19 @@ impl Save<'_> {
     }
 }
 
+/// Returns the rules if the cluster reports them, and the tenant limits if it lists them.
+async fn read_settings(member: &Member) -> (Option<Rules>, Option<Table>) {
+    if member.has_rules
+        && let Ok(response) = rules::ask(&member.client, bytes::Bytes::new()).await
+        && rules::is_from(&response, &member.timeline)
+        && let Some(rules) = response.rules
+    {
+        let limits = Table { tenants: rules.tenants.clone() };
+        return (Some(rules), Some(limits));
+    }
+    (None, if member.leaderships.is_some() { read_tenant_limits(&member.client).await } else { None })
+}
+
 /// A member that is away from its registered URL may be a clone, so it prunes only a history that it began there.
 fn check_own_history(catalog: &Catalog, history: &str, away_at: Option<&str>) -> Result<()> {
     let Some(urls) = away_at else { return Ok(()) };
@@ -396,19 +443,6 @@ fn check_own_history(catalog: &Catalog, history: &str, away_at: Option<&str>) ->
          clone. Give a clone its own store. If the member has moved, run `kvorumctl member update ID \
          --peer-urls={urls}` with the ID from `kvorumctl member list`; if not, set its --initial-advertise-peer-urls"
     )))
-}
-
-/// Names the histories that would expire if the member were at its registered URL.
-fn describe_older_histories(catalog: &Catalog, saved: &Manifest) -> Vec<String> {
-    let Some(urls) = &saved.away_at else { return Vec::new() };
-    let describe = |id: &str| {
-        format!(
-            "retention keeps the older history {id}, because the member runs at {urls} and not at its registered peer \
-             URL, so it may be a clone. If the original is gone and you no longer need its backups, run `kvorumctl \
-             backup delete-history {id}` with the same store flags"
-        )
-    };
-    Histories::of(catalog).continued_by(&saved.info.history).into_iter().map(describe).collect()
 }
 
 /// Behind a load balancer, the snapshot can come from another member than the linearizable read.

@@ -189,7 +189,7 @@ proptest! {
         prop_assert!(before.chains.iter().all(|chain| chain.header.schedule == OWN || after.chains.contains(chain)));
 
         for history in histories.iter() {
-            let is_related = history.id == current || histories.continued_by(current).contains(history.id);
+            let is_related = history.id == current || histories.succession().replaces(current, history.id);
             let others = history.backups.iter().filter(|backup| !is_related || !backup.belongs_to(OWN));
             let newest = history.backups.iter().rev().filter(|backup| backup.belongs_to(OWN) && backup.intact).take(last);
             prop_assert!(others.chain(newest).all(|backup| after.backups.contains(backup)));

@@ -48,6 +48,8 @@ pub(crate) enum Command {
     Backup(backup::Args),
     /// Restore a backup or a point in time, into a new cluster or in place
     Restore(Box<restore::Args>),
+    /// Declare whether a cluster that saves to a backup store is production or a copy
+    Declare(crate::declare::Args),
     /// Finish a migration from etcd and make the cluster writable
     Promote(promote::Args),
     /// Check and switch from etcd without a stop, go back to it, or fail over

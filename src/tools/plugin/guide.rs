@@ -12,7 +12,7 @@ const SECTIONS: &[(&str, &str, &str)] = &[
     ("", "Inspect a cluster", "status top tenants logs report"),
     ("", "Keys and their earlier versions", "ctl history diff undo"),
     ("", "Maintenance", "restart replace move-leader confirm"),
-    ("", "Backup and recovery", "backup restore recover"),
+    ("", "Backup and recovery", "backup restore declare recover"),
     ("", "Moving from etcd", "migrate promote"),
 ];
 
@@ -57,6 +57,8 @@ backup db --store s3://backups/db --credentials-secret s3
 restore staging --backup before-upgrade --copy
 # Return all of db to its state of ten minutes ago
 restore db --in-place --schedule nightly --to-time 10m
+# Make db production after a failover
+declare db --replace
 # See what a recovery would discard
 recover db --dry-run
 

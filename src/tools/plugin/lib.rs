@@ -9,6 +9,7 @@ mod cli;
 mod clone;
 mod completion;
 mod confirm;
+mod declare;
 mod ctl;
 #[cfg(test)]
 mod fixture;
@@ -102,6 +103,7 @@ async fn dispatch(cli: Cli, line: CommandLine) -> Result<u8> {
         Command::Migrate(args) => migrate::run(session, args).await?,
         Command::Promote(args) => promote::run(session, args).await?,
         Command::Recover(args) => recover::run(session, args).await?,
+        Command::Declare(args) => declare::run(session, args).await?,
         Command::Confirm(args) => confirm::run(session, args).await?,
         Command::Replace(args) => members::replace(session, args).await?,
         Command::Restart(args) => restart::run(session, args).await?,

@@ -5,14 +5,14 @@ use std::fs;
 use kvorum_core::transfer::FailureReason as Reason;
 use kvorum_testkit::context::kvorum_test;
 use kvorum_testkit::member::Member;
-use kvorum_testkit::tools::{etcd, server};
+use kvorum_testkit::tools::etcd;
 use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 use serde_json::Value;
 
 use super::LIMIT;
 use super::fixture::{
     AS_ROOT, ENABLE_AUTH, Store, administer, all_keys, keys_as_root, prepare, put, put_with, root, source,
-    standby, start, warnings,
+    source_at_level_4, standby, start, warnings,
 };
 
 async fn is_closed(member: &Member) -> bool {
@@ -34,10 +34,11 @@ async fn wait_for_new_base(store: &Store<'_>, before: &Value) -> Value {
 }
 
 #[test]
-fn the_archiver_takes_a_base_when_access_rules_change() {
-    for server in [server(), etcd()] {
+fn below_level_5_the_archiver_takes_a_base_when_access_rules_change() {
+    for is_etcd in [false, true] {
         kvorum_test(LIMIT, async |ctx| {
-            let source = start(prepare(ctx, &server)).await;
+            let source =
+                if is_etcd { start(prepare(ctx, &etcd())).await } else { source_at_level_4(ctx).await };
             let store = Store::directory(ctx).at(&source).with_flag(AS_ROOT);
             let archiver = store.archive("100ms");
             let public = put(&source, "public", 8).await;
@@ -110,7 +111,8 @@ fn an_early_point_gets_the_newest_rules_unless_its_own_are_accepted() {
         store.ok("fetch early --output=early.db --accept=OldAccess").await;
         store.ok("fetch --output=late.db").await;
 
-        // Without the newest backup, its manifest still shows that the rules have changed.
+        // Without the newest backup and rules, its manifest still shows that the rules have changed.
+        fs::remove_dir_all(store.path("rules")).unwrap();
         let snapshots =
             store.files("backups/late").into_iter().filter(|path| !path.ends_with("manifest.json"));
         snapshots.for_each(|path| fs::write(path, "damaged").unwrap());
@@ -149,7 +151,7 @@ fn a_restore_stays_closed_if_the_point_or_the_target_was() {
 #[test]
 fn a_restore_before_the_new_base_exists_refuses_and_a_drill_reports_that() {
     kvorum_test(LIMIT, async |ctx| {
-        let source = source(ctx).await;
+        let source = source_at_level_4(ctx).await;
         let store = Store::directory(ctx).at(&source).with_flag(AS_ROOT);
         let archiver = store.archive("100ms");
         let (chain, _) = archiver.reach(1).await;
@@ -189,7 +191,7 @@ fn a_restore_before_the_new_base_exists_refuses_and_a_drill_reports_that() {
 }
 
 #[test]
-fn the_rules_of_a_replacement_stop_a_restore_and_those_of_a_copy_never_count() {
+fn without_stored_rules_a_replacement_s_stop_a_restore_and_a_copy_s_never_count() {
     kvorum_test(LIMIT, async |ctx| {
         let source = source(ctx).await;
         let store = Store::directory(ctx).at(&source).with_flag(AS_ROOT);
@@ -201,6 +203,7 @@ fn the_rules_of_a_replacement_stop_a_restore_and_those_of_a_copy_never_count() {
 
         administer(ctx, &restored, &["user add tester:pw"]).await;
         let saved = store.at(&restored).ok("save --schedule=s").await;
+        fs::remove_dir_all(store.path("rules")).unwrap();
         let (target, history) = (standby(ctx).await, saved["backup"]["history"].as_str().unwrap());
         assert!(
             store.at(&target).fails("restore first", Reason::ConfirmationRequired).await.contains(history)

@@ -25,11 +25,12 @@ fn a_retention_that_may_mean_months_deletes_nothing() {
         }
         let saved = store.ok("save --schedule=s --name=d --keep-last=1 --keep-within=6m").await;
         assert_contains(&saved["pruneError"].to_string(), &["nothing was pruned", "186d"]);
+        assert_eq!(store.status("save --schedule=s --name=e --keep-last=1 --keep-within=6m").await, 12);
         let line = "prune --schedule=s --keep-within=24m";
         store.fails(line, Reason::InvalidArgument).await;
         assert_contains(&store.stderr(line).await, &["=s --keep-within=24mo\n", "=s --keep-within=24min\n"]);
         store.ok("prune --schedule=s --keep-within=24mo").await;
-        assert_eq!(store.names().await, ["a", "b", "c", "d"]);
+        assert_eq!(store.names().await, ["a", "b", "c", "d", "e"]);
 
         store.ok("prune --schedule=s --keep-within=25m --dry-run").await;
         assert!(store.ok("prune --schedule=s --keep-within=24min").await["deletedBackups"] != 0);
@@ -49,9 +50,13 @@ fn the_only_or_an_active_history_is_deleted_only_on_request() {
         store.shift_clock("old", SignedDuration::from_hours(-47));
         assert!(store.fails(&delete_old, Reason::ConfirmationRequired).await.ends_with("=ActiveHistory"));
         store.shift_clock("old", SignedDuration::from_hours(-2));
-        store.ok(&delete_old).await;
+        assert!(
+            store.fails(&delete_old, Reason::ConfirmationRequired).await.contains("a restore would take")
+        );
+        store.ok(&format!("{delete_old} --accept=ActiveHistory")).await;
 
         store.shift_clock("new", SignedDuration::from_hours(-3));
+        let delete_new = format!("{delete_new} --accept=ActiveHistory");
         assert!(store.fails(&delete_new, Reason::ConfirmationRequired).await.ends_with("=OnlyHistory"));
         assert_eq!(store.names().await, ["new"]);
         store.ok(&format!("{delete_new} --accept=OnlyHistory")).await;

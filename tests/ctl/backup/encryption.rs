@@ -126,7 +126,7 @@ fn the_store_has_nothing_that_confirms_a_guess() {
         let texts = digests.map(|digest| digest.as_str().unwrap());
         for file in all_files(&store.path("")) {
             let mut bytes = fs::read(&file).unwrap();
-            match file.extension().unwrap().to_str().unwrap() {
+            match file.extension().unwrap_or_default().to_str().unwrap() {
                 "zst" => {
                     bytes = std::process::Command::new(tool("zstd"))
                         .arg("-dc")

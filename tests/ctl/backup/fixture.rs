@@ -66,6 +66,12 @@ impl<'a> Store<'a> {
         self.with_variable("ETCDCTL_ENDPOINTS", &member.client_url)
     }
 
+    /// Sets the variables that an operator in the Kubernetes cluster `site` gives the Pods of the KvorumCluster `owner`.
+    pub(super) fn in_place(&self, site: &str, owner: &str) -> Self {
+        let store = self.with_variable("KVORUM_SITE", site);
+        store.with_variable("KVORUM_OWNER", owner).with_variable("KVORUM_SUCCEEDS", owner)
+    }
+
     fn command(&self, line: &str) -> Command {
         let mut command = Command::new(kvorumctl());
         command
@@ -85,6 +91,11 @@ impl<'a> Store<'a> {
 
     pub(super) async fn stderr(&self, line: &str) -> String {
         String::from_utf8(self.command(line).output().await.unwrap().stderr).unwrap()
+    }
+
+    /// Returns the exit status that a job sees, which has no result file.
+    pub(super) async fn status(&self, line: &str) -> i32 {
+        self.command(line).output().await.unwrap().status.code().unwrap()
     }
 
     pub(super) async fn run(&self, line: &str) -> Outcome<Value> {
@@ -212,6 +223,13 @@ pub(super) async fn start(mut member: Member) -> Member {
 pub(super) async fn source(ctx: &TestContext) -> Member {
     let member = start(prepare(ctx, &ctx.server)).await;
     member.wait_for_level(kvorum_core::feature::FeatureLevel::LATEST).await;
+    member
+}
+
+/// Its archive records only the version of the access rules.
+pub(super) async fn source_at_level_4(ctx: &TestContext) -> Member {
+    let member = start_with(ctx, &["--kvorum-max-feature-level=4"]).await;
+    member.wait_for_level(kvorum_core::feature::FeatureLevel(4)).await;
     member
 }
 

@@ -103,7 +103,8 @@ fn a_backup_of_0_7_keeps_its_owner() {
     for (target, role) in [("prod/db", Some("replacement")), ("test/db", None)] {
         kvorum_test(LIMIT, async |ctx| {
             let store = unpack(ctx, "0.7", "roles/inferred").await;
-            let (restored, _) = store.with_variable("KVORUM_SUCCEEDS", target).restore("restore").await;
+            let store = store.in_place("home", target);
+            let (restored, _) = store.restore("restore").await;
             store.at(&restored).ok("save --schedule=nightly").await;
             assert_eq!(store.ok("list").await["histories"][2]["role"].as_str(), role, "{target}");
         });

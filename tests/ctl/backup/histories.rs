@@ -39,6 +39,10 @@ fn a_recreated_cluster_deletes_nothing_and_is_not_restored_by_default() {
             store.ok("prune --schedule=s --keep-last=1").await;
             assert_eq!(store.names().await, ["lost-1", "lost-2", "new-2"]);
             for line in ["verify", "fetch --output=a.db"] {
+                if writes == 0 {
+                    assert!(store.ok(line).await.to_string().contains("\"lost-2\""));
+                    continue;
+                }
                 let message = store.fails(line, Reason::AmbiguousHistory).await;
                 assert!(
                     message.contains(&format!("{old} (revision {revision} at")) && message.contains(&new)
@@ -90,6 +94,7 @@ fn a_schedule_selects_its_own_cluster() {
     kvorum_test(LIMIT, async |ctx| {
         let (store, production, staging) = (Store::directory(ctx), source(ctx).await, source(ctx).await);
         let revision = put(&production, "a", 8).await;
+        put(&staging, "b", 8).await;
         store.at(&production).ok("save --schedule=production").await;
         store.at(&staging).ok("save --schedule=staging").await;
         store.fails("verify", Reason::AmbiguousHistory).await;
@@ -98,7 +103,7 @@ fn a_schedule_selects_its_own_cluster() {
 }
 
 #[test]
-fn a_restored_cluster_continues_its_source_unless_that_lives_on() {
+fn an_undeclared_restore_deletes_nothing_of_its_source() {
     kvorum_test(LIMIT, async |ctx| {
         let source = source(ctx).await;
         let store = Store::directory(ctx).at(&source);
@@ -108,7 +113,7 @@ fn a_restored_cluster_continues_its_source_unless_that_lives_on() {
         assert_eq!(result["history"], parent);
         let revision = put(&restored, "b", 8).await;
         let (child, unrelated) = save(&store.at(&restored), "child").await;
-        assert!(child != parent && unrelated == 0);
+        assert!(child != parent && unrelated == 1);
         assert_eq!(store.names().await, ["parent", "child"]);
         store.fails("verify", Reason::AmbiguousHistory).await;
         assert_eq!(store.ok(&format!("verify --history={child}")).await["revision"], revision);

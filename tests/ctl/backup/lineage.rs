@@ -128,7 +128,7 @@ fn a_member_away_from_its_peer_url_prunes_only_the_history_that_it_began() {
         let clone = start_on_copy(ctx, prepare(ctx, &ctx.server)).await;
         let cloned = save(&store.at(&clone), "clone-1").await;
         let said = store.at(&clone).stderr(&format!("{SAVE} --name=clone-2")).await;
-        assert!(said.contains(&format!("delete-history {original}")), "{said}");
+        assert!(said.contains(&format!("{cloned} may be a copy of history {original}")), "{said}");
         assert_eq!(store.names().await, ["production-1", "clone-2"]);
         assert!(store.fails("verify --schedule=s", Reason::AmbiguousHistory).await.contains("may be a copy"));
         assert_eq!(save(&store, "production-2").await, original);
@@ -234,7 +234,7 @@ fn a_replaced_cluster_answers_only_for_times_before_the_fork() {
         assert_eq!(store.ok(&format!("verify --to-time={before}")).await["revision"], 2);
         assert_eq!(latest(&store).await, ("new".into(), String::new()));
         archiver.reach(put(&old, "late", 8).await).await;
-        assert!(latest(&store).await.1.contains("has written since"));
+        assert!(store.fails("verify", Reason::AmbiguousHistory).await.contains("has been saved since"));
     });
 }
 
@@ -277,6 +277,7 @@ fn backups_without_an_owner_belong_to_the_owner_that_replaced_them() {
         kvorum_test(LIMIT, async |ctx| {
             let old = source(ctx).await;
             let store = Store::directory(ctx).at(&old);
+            put(&old, "a", 8).await;
             let first = store.ok(SAVE).await;
             let store =
                 store.with_variable("KVORUM_OWNER", "prod/db").with_variable("KVORUM_SUCCEEDS", "prod/db");
@@ -306,10 +307,12 @@ fn a_restore_replaces_only_the_backups_of_its_own_owner_or_cluster_id() {
             let old = source(ctx).await;
             let store = Store::directory(ctx).at(&old);
             let writer = owner.map_or(store.clone(), |owner| store.with_variable("KVORUM_OWNER", owner));
+            put(&old, "a", 8).await;
             let saved = writer.ok(SAVE).await;
             let target = target.replace("ID", saved["backup"]["clusterId"].as_str().unwrap());
             let (new, _) = store.with_variable("KVORUM_SUCCEEDS", &target).restore("restore").await;
-            save(&store.at(&new), "new").await;
+            let owner = target.split(',').next().unwrap();
+            save(&store.at(&new).with_variable("KVORUM_OWNER", owner), "new").await;
             if is_replacement {
                 assert_eq!(latest(&store).await, ("new".into(), String::new()));
             } else {

@@ -20,9 +20,11 @@ mod protected_stores;
 mod quota;
 mod revisions;
 mod rotation;
+mod rules;
 mod scripted_s3;
 mod store_faults;
 mod streaming;
+mod succession;
 mod undo;
 mod withheld;
 
@@ -154,8 +156,9 @@ fn a_backup_under_the_corrupt_alarm_is_suspect_and_displaces_nothing() {
                 .unwrap();
             let saved = store.ok("save --schedule=s --name=suspect --keep-last=1").await;
             assert!(saved["backup"]["suspect"].as_str().unwrap().contains("CORRUPT"));
+            assert_eq!(store.status("save --schedule=s --name=job").await, 10);
             store.ok("prune --schedule=s --keep-last=1").await;
-            assert_eq!(store.names().await, ["good", "suspect"]);
+            assert_eq!(store.names().await, ["good", "suspect", "job"]);
             store.fails("verify", Reason::BackupSuspect).await;
             assert!(store.text("verify suspect").await.contains("may hold wrong data"));
         });

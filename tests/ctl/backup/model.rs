@@ -473,11 +473,10 @@ impl<'a> Model<'a> {
         let (copy, _) = self.restore_into(target, &line, &[index]).await.unwrap();
         put_with(&root(&copy), "copy", 8).await;
         let saved = self.writer().at(&copy).ok(&format!("save{}", self.encryption)).await;
-        self.store.fails("verify", Reason::AmbiguousHistory).await;
-        // A time in the future hides that an idle cluster is alive.
-        if self.has_wrong_clock {
-            self.put("original").await;
+        if self.current().stored > Some(1) {
+            self.store.fails("verify", Reason::AmbiguousHistory).await;
         }
+        self.put("original").await;
         self.writer().ok(&format!("save --schedule=s{}", self.encryption)).await;
         self.note_stored(&history);
         self.store.fails("verify", Reason::AmbiguousHistory).await;
@@ -534,25 +533,40 @@ impl<'a> Model<'a> {
             Outcome::Failed(error) => return Err(error),
         };
         let (revision, state) = (result["restoredRevision"].as_i64().unwrap(), keys_as_root(&target).await);
-        let records = clusters.iter().map(|index| &self.records[*index]);
-        let matching: Vec<_> =
-            records.filter(|record| record.states.get(&revision) == Some(&state)).collect();
+        let matching: Vec<_> = clusters
+            .iter()
+            .filter(|index| self.records[**index].states.get(&revision) == Some(&state))
+            .collect();
         assert!(!matching.is_empty(), "{line} gave a state that the cluster never had");
         if !self.is_intact {
             return Ok((target, result));
         }
         let access = self.read_access(&target).await;
-        let has_newest_rules = |record: &&Record| {
-            let newest = &record.stored_access;
+        assert!(
+            line != "restore" || !accepted.contains("LostAccessChanges"),
+            "the latest point asked about users"
+        );
+        let has_newest_rules = |index: usize| {
+            let newest = &self.records[index].stored_access;
             (access.is_enabled || !newest.is_enabled || accepted.contains("OpenAccess"))
                 && (access.users == newest.users || accepted.contains("LostAccessChanges"))
         };
-        assert!(matching.iter().any(has_newest_rules), "{line} gave {access:?} without asking");
+        let mut sources = matching.iter().flat_map(|index| self.sources_of_rules(**index));
+        assert!(sources.any(has_newest_rules), "{line} gave {access:?} without asking");
         if !line.contains("--bump-revision") && !self.has_wrong_clock {
             let given_out = self.records.iter().filter_map(|record| record.states.keys().next_back()).max();
             assert!(result["revision"].as_i64() > given_out.copied(), "{line} repeats revisions");
         }
         Ok((target, result))
+    }
+
+    /// Returns the clusters whose users a restore of this one may get. That is its last replacement, unless another
+    /// cluster in the store leaves a doubt about that.
+    fn sources_of_rules(&self, index: usize) -> Vec<usize> {
+        let stored = || (0..self.records.len()).filter(|other| self.records[*other].stored.is_some());
+        let last = stored().rfind(|other| self.lineage(*other).contains(&index)).unwrap_or(index);
+        let is_certain = stored().all(|other| self.lineage(last).contains(&other));
+        if is_certain { vec![last] } else { vec![last, index] }
     }
 
     /// For the latest point of an intact store, the target has exactly the quota that `verify` states.
@@ -615,8 +629,18 @@ impl<'a> Model<'a> {
             let _ = self.restore("restore", &stored).await;
         } else if stored.iter().all(|index| self.lineage(newest).contains(index)) {
             assert_eq!(self.restored_revision("restore", &[newest]).await.ok(), self.records[newest].stored);
+        } else if let Ok(revision) = self.restored_revision("restore", &stored).await {
+            // Only a history without a write is no rival.
+            let is_last =
+                |old: &usize| stored.iter().all(|new| new == old || !self.lineage(*new).contains(old));
+            let last = stored.iter().copied().filter(is_last).filter_map(|index| self.records[index].stored);
+            let written: Vec<_> = last.filter(|stored| *stored > 1).collect();
+            assert!(
+                written == [revision] || (written.is_empty() && revision == 1),
+                "it chose among {written:?}"
+            );
         } else {
-            assert_eq!(self.restored_revision("restore", &stored).await, Err(Reason::AmbiguousHistory));
+            self.store.fails("verify", Reason::AmbiguousHistory).await;
         }
     }
 

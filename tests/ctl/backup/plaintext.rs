@@ -46,7 +46,7 @@ fn a_save_refuses_plaintext_after_an_encrypted_backup() {
         let store = Store::directory(ctx).at(&source);
         let flags = encrypt_to(&[&generate(ctx, "key").await]);
         let plain = "save --schedule=plain --name=first --id=1";
-        assert_eq!(store.stderr(plain).await, "");
+        assert!(store.stderr(plain).await.starts_with("Warning: created the new store "));
         for flag in ["--identity-file", "--digest-key-file"] {
             let said = store.stderr(&format!("save {flag}=key.key")).await;
             assert!(said.contains(&format!("{flag} does not encrypt")), "{said}");

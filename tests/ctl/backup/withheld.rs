@@ -122,6 +122,8 @@ fn a_withheld_manifest_does_not_open_a_restored_cluster() {
         store.ok("save --name=monday").await;
         administer(store.ctx, source, &ENABLE_AUTH).await;
         store.ok("save --name=friday").await;
+        // As for etcd, only the backups have the rules.
+        s3.state().objects.retain(|key, _| !key.starts_with("db/rules/"));
         let target = standby(store.ctx).await;
         let store = store.at(&target);
         let lines = ["restore monday", "verify monday", "fetch monday --output=out.db", "restore"];
@@ -278,7 +280,8 @@ fn a_withheld_declaration_is_not_taken_for_a_copy() {
 
         withhold(s3, DENIED, &[".role.json"]);
         follow_advice(&store, &store.fails("prune --schedule=s --keep-last=1", DENIED.1).await).await;
-        assert_eq!(history_of(&store.ok("verify").await), history_of(&original));
+        // The record of succession still has the declaration.
+        assert_eq!(history_of(&store.ok("verify").await), history_of(&replacement));
     });
 }
 

@@ -174,7 +174,7 @@ fn every_rpc_that_is_not_a_read_is_audited_when_it_is_refused() {
         Lease/LeaseLeases Cluster/MemberList Maintenance/Status Maintenance/Hash Maintenance/HashKV Auth/AuthStatus \
         Auth/UserGet Auth/UserList Auth/RoleGet Auth/RoleList Election/Leader Election/Observe Standby/Status \
         Standby/Scan Standby/Inspect Usage/Activity Usage/Prefixes Timeline/Get Timeline/Hold Health/Check Health/Watch \
-        Tenants/Get Tenants/List Tenants/Leases";
+        Backup/Rules Tenants/Get Tenants/List Tenants/Leases";
     kvorum_test(LIMIT, async |ctx| {
         let (mut member, callers) = start_with_auth(ctx, &[FLAG]).await;
         let mut expected = Vec::new();

@@ -21,7 +21,8 @@ const UNLISTED: &str = "unlisted-0123456789abcdef0123456789";
 /// The backup credential is denied every other method, including future ones.
 const BACKUP_METHODS: &str = "KV/Range KV/RangeStream Watch/Watch Lease/LeaseTimeToLive Lease/LeaseLeases \
     Maintenance/Snapshot Maintenance/Status Maintenance/HashKV Cluster/MemberList Auth/AuthStatus \
-    Auth/Authenticate Health/Check Health/Watch Health/List Standby/Status Timeline/Get Timeline/Hold Tenants/List";
+    Auth/Authenticate Health/Check Health/Watch Health/List Standby/Status Timeline/Get Timeline/Hold Tenants/List \
+    Backup/Rules";
 
 async fn assert_read_only(backup: &Caller) {
     let gateway = ROUTES.iter().map(|(route, path)| (Some(*route), path.to_string()));

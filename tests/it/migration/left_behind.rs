@@ -73,7 +73,7 @@ fn status_disarm_and_snapshots_know_the_fence() {
         assert_prints(&etcd, &format!("snapshot save {dir}/last.db"), true, "behind the fence").await;
         assert_prints(&etcd, &format!("snapshot restore {dir}/last.db --data-dir={dir}/new"), true, &force)
             .await;
-        assert_prints(&etcd, &format!("backup save --store=file://{dir}/store"), true, "behind the fence")
+        assert_prints(&etcd, &format!("backup save --store=file://{dir}/store"), false, "behind the fence")
             .await;
         let (empty, restore) = (standby(ctx, 1).await, format!("backup restore --snapshot={dir}/last.db"));
         assert_prints(&empty.members[0], &restore, true, "behind the fence").await;

@@ -84,14 +84,19 @@ fn a_restore_loses_limits_only_if_that_is_accepted() {
         assert_has(&output, "overlaps");
         assert_eq!(quotas(target.client()).await, [2000, 3000, 1000]);
 
+        std::fs::remove_dir_all(ctx.dir().join("store/rules")).unwrap();
         let path = ctx.dir().join("store/backups/one/manifest.json");
         let mut manifest: Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
-        for (limits, warning) in [(json!("00"), "limits are damaged"), (Value::Null, "limits are unknown")] {
-            manifest["tenantLimits"] = limits;
+        for (limits, has_rules, warning) in [
+            (json!("00"), true, "limits are damaged"),
+            (Value::Null, true, "rules object, which is gone"),
+            (Value::Null, false, "limits are unknown"),
+        ] {
+            (manifest["tenantLimits"], manifest["hasRules"]) = (limits, has_rules.into());
             std::fs::write(&path, manifest.to_string()).unwrap();
             let target = &start(ctx, 1, &["--kvorum-standby"]).await.members[0];
             let result = ctl(target, &restore).await;
-            assert_eq!(result.is_ok(), manifest["tenantLimits"].is_null(), "{result:?}");
+            assert_eq!(result.is_ok(), !has_rules, "{result:?}");
             assert_has(&result.unwrap_or_else(|refusal| refusal), warning);
             ctl(target, &accepting).await.unwrap();
             assert!(list(target.client()).await.is_empty());
@@ -100,9 +105,9 @@ fn a_restore_loses_limits_only_if_that_is_accepted() {
 }
 
 #[test]
-fn an_archiver_takes_a_base_after_the_limits_have_changed() {
+fn at_level_4_an_archiver_takes_a_base_after_the_limits_have_changed() {
     kvorum_test(LIMIT, async |ctx| {
-        let source = &start(ctx, 1, &[]).await.members[0];
+        let source = &start(ctx, 1, &["--kvorum-max-feature-level=4"]).await.members[0];
         set(source.client(), "a", 1000).await;
         let mut command = tokio::process::Command::new(program("kvorumctl"));
         command.args(backup(ctx, "archive --schedule=s --flush-interval=1s").split(' '));

@@ -157,7 +157,7 @@ fn transfer_failures() -> String {
 /// Each row has a page, its one generated block, and the reasons of a cluster's conditions that the block shows.
 const EXCERPTS: [(&str, &str, &str); 7] = [
     (
-        "docs/backups/restore.md",
+        "docs/fix/restore.md",
         "restore reasons",
         "SourceNotFound SourceDenied SourceUnavailable SourceCorrupt SourceInvalid TargetNotRecoverable TargetInGap
          AmbiguousHistory RiskNotAccepted BackupSuspect ImportFailed NewerBackupExists StoreUnreadable

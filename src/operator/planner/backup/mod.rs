@@ -209,9 +209,14 @@ fn unrelated_status(report: &transfer::UnrelatedHistories, now: Timestamp) -> Un
         snapshot_bytes: to_i64(history.snapshot_bytes),
     };
     let newest = report.listed.iter().map(convert).collect();
-    let open_role = report.open_role.clone();
-    let open_role =
-        open_role.map(|open| kvorum_api::OpenRole { history: open.history, original: open.original });
+    let open_role = report.open_role.clone().map(|transfer::OpenRole { history, original, doubt, token }| {
+        let doubt = match doubt {
+            transfer::Doubt::Source => kvorum_api::RoleDoubt::Source,
+            transfer::Doubt::Schedule => kvorum_api::RoleDoubt::Schedule,
+            transfer::Doubt::Replaced => kvorum_api::RoleDoubt::Replaced,
+        };
+        kvorum_api::OpenRole { history, original, doubt, token }
+    });
     UnrelatedHistories { count: to_i64(report.count), newest, open_role, update_time: Time(now) }
 }
 

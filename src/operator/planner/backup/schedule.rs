@@ -188,14 +188,8 @@ impl SchedulePlan {
     }
 
     fn start(&mut self, schedule: &KvorumBackupSchedule, due: Timestamp, now: Timestamp) {
-        let name = timestamped(&schedule.name_any(), due);
-        let mut backup = KvorumBackup::new(&name, backup_spec(schedule));
-        backup.metadata.namespace = schedule.namespace();
-        backup.owner_references_mut().extend(schedule.controller_owner_ref(&()));
-        backup.labels_mut().insert(SCHEDULE_LABEL.to_owned(), schedule.name_any());
-        backup
-            .annotations_mut()
-            .insert(SCHEDULE_GENERATION.to_owned(), self.status.observed_generation.to_string());
+        let backup = new_backup(schedule, due);
+        let name = backup.name_any();
         self.create_backup = Some(backup);
         self.status.retries = None;
         self.events.push(
@@ -214,6 +208,17 @@ impl SchedulePlan {
             self.events.push(event);
         }
     }
+}
+
+/// Returns the schedule's backup of that time.
+pub fn new_backup(schedule: &KvorumBackupSchedule, due: Timestamp) -> KvorumBackup {
+    let mut backup = KvorumBackup::new(&timestamped(&schedule.name_any(), due), backup_spec(schedule));
+    backup.metadata.namespace = schedule.namespace();
+    backup.owner_references_mut().extend(schedule.controller_owner_ref(&()));
+    backup.labels_mut().insert(SCHEDULE_LABEL.to_owned(), schedule.name_any());
+    let generation = schedule.metadata.generation.unwrap_or_default();
+    backup.annotations_mut().insert(SCHEDULE_GENERATION.to_owned(), generation.to_string());
+    backup
 }
 
 fn backup_spec(schedule: &KvorumBackupSchedule) -> KvorumBackupSpec {

@@ -3,15 +3,16 @@
 //! They usually mean that a lost cluster was recreated empty, or that two clusters share a prefix. Each backup and the
 //! archiver report them. The warning lasts until `spec.acknowledgedHistories` has every ID, or the data is deleted.
 //!
-//! The same reports name a history that may be a copy. That warning comes first, and lasts until its role is declared.
+//! The same reports name a history that may be a copy, or that still saves after it was replaced. That warning comes first,
+//! and lasts until its role is declared. The schedule stays Ready meanwhile, so that no GitOps sync hangs.
 
 use std::cmp::Reverse;
 
 use jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt;
 use kvorum_api::ConditionStatus::{False, True, Unknown};
-use kvorum_api::{KvorumBackupSchedule, KvorumBackupStatus, OpenRole, UnrelatedHistories};
-use kvorum_core::transfer;
+use kvorum_api::{KvorumBackupSchedule, KvorumBackupStatus, OpenRole, RoleDoubt, UnrelatedHistories};
+use kvorum_core::transfer::{self, Doubt};
 
 use super::schedule::SchedulePlan;
 use super::{Cause, condition, to_i64, unrelated_status};
@@ -39,6 +40,12 @@ pub fn unacknowledged<'a>(report: &'a UnrelatedHistories, acknowledged: &[String
     let older = acknowledged.iter().filter(|id| !listed().any(|listed| listed == *id)).count();
     let omitted = (report.count - to_i64(report.newest.len() + older)).max(0);
     Unacknowledged { count: to_i64(ids.len()) + omitted, ids }
+}
+
+/// Returns the number of histories that keep `HistoriesKnown` false. An open role counts even if none is unrelated.
+pub fn count_open(report: &UnrelatedHistories, acknowledged: &[String]) -> i64 {
+    let has_open_role = report.open_role.as_ref().is_some_and(|role| needs_declaration(role, acknowledged));
+    unacknowledged(report, acknowledged).count.max(has_open_role.into())
 }
 
 /// `backup` is the newest one that succeeded in the schedule's current store.
@@ -69,6 +76,7 @@ pub(super) fn plan(
         .as_ref()
         .map(|report| (report.count, unacknowledged(report, &schedule.spec.acknowledged_histories)));
     let open_role = published.as_ref().and_then(|report| report.open_role.as_ref());
+    let open_role = open_role.filter(|role| needs_declaration(role, &schedule.spec.acknowledged_histories));
     let (result, cause) = match open {
         _ if let Some(role) = open_role => (False, open_role_warning(schedule, role)),
         Some((_, open)) if open.count > 0 => (False, warning(schedule, &open)),
@@ -119,8 +127,40 @@ fn merge(
     report
 }
 
+/// A cluster without the other history's data is reported as unrelated, because a restore may be the answer.
+fn needs_declaration(role: &OpenRole, acknowledged: &[String]) -> bool {
+    match role.doubt {
+        RoleDoubt::Schedule => false,
+        // The next backup records an acknowledgment, unless it runs Kvorum 0.7.
+        RoleDoubt::Source => role.token.is_empty() || !acknowledged.contains(&role.original),
+        RoleDoubt::Replaced => true,
+    }
+}
+
+/// Returns the report as `kvorumctl` words it.
+pub fn reported_role(role: &OpenRole) -> transfer::OpenRole {
+    let OpenRole { history, original, doubt, token } = role.clone();
+    let doubt = match doubt {
+        RoleDoubt::Source => Doubt::Source,
+        RoleDoubt::Schedule => Doubt::Schedule,
+        RoleDoubt::Replaced => Doubt::Replaced,
+    };
+    transfer::OpenRole { history, original, doubt, token }
+}
+
 fn open_role_warning(schedule: &KvorumBackupSchedule, role: &OpenRole) -> Cause {
-    let role = transfer::OpenRole { history: role.history.clone(), original: role.original.clone() };
+    let role = reported_role(role);
+    if !role.token.is_empty() {
+        let (cluster, name) = (&schedule.spec.cluster_name, schedule.name_any());
+        let message = format!(
+            "In the store, {}, so a restore may have to ask which one is production. If {} is production, run `kubectl \
+             kvorum declare {cluster} --replace --schedule={name} -n {}`. Otherwise run that with --copy in place of --replace",
+            role.cause(),
+            role.history,
+            schedule.namespace().unwrap_or_default()
+        );
+        return Cause::new(BackupReason::RoleUndeclared, message);
+    }
     let store = &schedule.spec.store;
     let settings =
         [("store", &store.url), ("store-endpoint", &store.endpoint), ("store-region", &store.region)];

@@ -10,9 +10,6 @@ use super::kubectl::or_patch;
 use super::supervise::failure;
 use crate::observed::Observed;
 
-/// The operator applies `spec.auth` again, and the members refuse clients until it has.
-const COVERED_BY_AUTH: [Risk; 2] = [Risk::LostAccessChanges, Risk::OpenAccess];
-
 /// Returns the value of the variable, unless nothing is accepted.
 pub fn accepted(observed: &Observed, bootstrap: &Bootstrap) -> Option<String> {
     if let Some(migrate) = &bootstrap.migrate {
@@ -20,8 +17,10 @@ pub fn accepted(observed: &Observed, bootstrap: &Bootstrap) -> Option<String> {
     }
     let restore = bootstrap.restore.as_ref()?;
     let mut names = restore.accept.clone();
+    // The members refuse clients until the operator has applied `spec.auth` again. That corrects only the users that
+    // it declares, so it does not cover lost changes.
     if observed.spec.auth.is_some() {
-        names.extend(COVERED_BY_AUTH.map(|risk| risk.to_string()));
+        names.push(Risk::OpenAccess.to_string());
     }
     (!names.is_empty()).then(|| names.join(","))
 }

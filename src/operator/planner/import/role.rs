@@ -1,10 +1,9 @@
-//! Decides which backups are a cluster's own, so that a restore from them declares a replacement automatically.
+//! Tells `kvorumctl` where a cluster runs, so that it can decide which backups are the cluster's own.
 //!
-//! Neither a schedule nor a store shows that: a rehearsal in another namespace has the same manifests, and a staging
-//! cluster is refreshed in place from production's backups. So each backup records the namespace and name that wrote
-//! it, and `kvorumctl` compares those of the history that it chooses. Older backups record none. They are the cluster's
-//! own if one of its own histories has replaced theirs. In a restore in place, they also are if they have the ID of the
-//! cluster that it replaces, unless that is a copy.
+//! Neither a schedule nor a store shows that: a rehearsal has the same manifests, and a staging cluster is refreshed in
+//! place from production's backups. So each backup records the namespace, the name and the Kubernetes cluster that
+//! wrote it. Backups from before 0.7 record none. In a restore in place, they are the cluster's own if they have the ID of
+//! the cluster that it replaces, unless that is a copy.
 
 use kvorum_api::RestoreRole;
 
@@ -15,7 +14,7 @@ pub fn owner(namespace: &str, cluster: &str) -> String {
     format!("{namespace}/{cluster}")
 }
 
-/// Returns the owner and the cluster ID whose backups a restore replaces.
+/// Returns the owner and the cluster ID whose backups a restore prefers.
 pub fn replaced_identities(observed: &Observed) -> Option<String> {
     // A copy in another Kubernetes cluster can have the namespace and name of its original.
     if observed.spec.bootstrap.restore.as_ref().is_some_and(|first| first.role == Some(RestoreRole::Copy)) {

@@ -276,12 +276,12 @@ fn a_refused_restore_gives_the_edit_that_answers_it() {
 }
 
 #[test]
-fn only_spec_auth_lets_a_restore_go_on_without_the_newest_rules() {
+fn spec_auth_accepts_open_access_but_no_lost_changes() {
     let observed = &mut restoring(StandbyPhase::Empty);
     let restore = observed.spec.bootstrap.clone();
     assert_eq!(super::accept::accepted(observed, &restore), None);
     observed.spec.auth = Some(Default::default());
-    assert_eq!(super::accept::accepted(observed, &restore).as_deref(), Some("LostAccessChanges,OpenAccess"));
+    assert_eq!(super::accept::accepted(observed, &restore).as_deref(), Some("OpenAccess"));
 }
 
 #[test]

@@ -38,7 +38,7 @@ fn schema_errors_report_field_value_and_fix() {
             json!({ "timing": { "heartbeatIntervalMs": 0 } }),
             "spec.timing.heartbeatIntervalMs is 0: must be 1 or more",
         ),
-        (json!({ "featureLevel": 5 }), "spec.featureLevel is 5: must be 4 or less"),
+        (json!({ "featureLevel": 6 }), "spec.featureLevel is 6: must be 5 or less"),
         (json!({ "snapshotCount": -1 }), "spec.snapshotCount is -1: must be 1 or more"),
         (
             json!({ "recovery": { "policy": "Never" } }),

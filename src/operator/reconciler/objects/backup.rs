@@ -2,11 +2,14 @@
 
 use k8s_openapi::api::core::v1::{EnvVar, Pod};
 use kube::{Resource, ResourceExt};
-use kvorum_api::{BackupRisk, KvorumBackup, KvorumBackupSpec, KvorumCluster, KvorumClusterSpec};
+use kvorum_api::{
+    BackupRisk, KvorumBackup, KvorumBackupSchedule, KvorumBackupSpec, KvorumCluster, KvorumClusterSpec,
+};
 use kvorum_core::duration::GoDuration;
-use kvorum_core::transfer::{ACCEPT_VARIABLE, OWNER_VARIABLE, Risk};
+use kvorum_core::transfer::{ACCEPT_VARIABLE, ACKNOWLEDGED_VARIABLE, DECLARE_VARIABLE, OWNER_VARIABLE, Risk};
 use kvorum_planner::backup::{ClusterState, adoption, attempt, encryption, retention};
 use kvorum_planner::import::role;
+use kvorum_planner::names::CONFIRM;
 
 use super::Image;
 use super::access::{Access, Credential, cluster_access, variable};
@@ -71,10 +74,27 @@ pub(crate) fn backup_pod(
 /// Makes a writer record whose backups it stores. This is not part of the spec hash, so it replaces no running Pod.
 pub(super) fn with_owner(mut pod: Pod, cluster: &str) -> Pod {
     let owner = role::owner(&pod.namespace().unwrap_or_default(), cluster);
-    for container in pod.spec.iter_mut().flat_map(|spec| &mut spec.containers) {
-        container.env.get_or_insert_default().push(variable(OWNER_VARIABLE, owner.clone()));
-    }
+    add_variable(&mut pod, Some(variable(OWNER_VARIABLE, owner)));
     pod
+}
+
+/// Tells a backup's Pod what the user has said about the store's other histories. It is no part of the spec hash either.
+pub(crate) fn add_answers(pod: &mut Pod, backup: &KvorumBackup, schedule: Option<&KvorumBackupSchedule>) {
+    let acknowledged = schedule.map(|schedule| schedule.spec.acknowledged_histories.join(","));
+    add_variable(
+        pod,
+        acknowledged.filter(|ids| !ids.is_empty()).map(|ids| variable(ACKNOWLEDGED_VARIABLE, ids)),
+    );
+    // Kubernetes would expand a reference to a Secret's variable.
+    let is_token = |answer: &&String| answer.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+    let answer = backup.annotations().get(CONFIRM).filter(is_token);
+    add_variable(pod, answer.map(|answer| variable(DECLARE_VARIABLE, answer.clone())));
+}
+
+pub(crate) fn add_variable(pod: &mut Pod, added: Option<EnvVar>) {
+    for container in pod.spec.iter_mut().flat_map(|spec| &mut spec.containers) {
+        container.env.get_or_insert_default().extend(added.clone());
+    }
 }
 
 /// Returns the access of a Pod that writes to the store. It has the public keys, and never the private one.

@@ -238,7 +238,7 @@ fn a_refused_checkpoint_says_what_is_wrong() {
         "not a checkpoint: it begins with [73, 6f, 6d, 65, 74, 68, 69, 6e], \
          a checkpoint begins with [4b, 56, 4f, 52, 55, 4d, 43, 50]"
     );
-    assert_eq!(refusal(b"KVORUMCP\x09\0\0\0"), "checkpoint has version 9, this server reads versions 1 to 5");
+    assert_eq!(refusal(b"KVORUMCP\x09\0\0\0"), "checkpoint has version 9, this server reads versions 1 to 6");
     assert_eq!(refusal(b"KVORUMCP\x01\0\0\0\x04"), "checkpoint section position: found section 4 instead");
     assert_eq!(refusal(b"KVORUMCP\x01\0\0\0\x01\xff"), "checkpoint ends within section position");
 }

@@ -58,22 +58,63 @@ pub struct UnrelatedHistories {
     pub open_role: Option<OpenRole>,
 }
 
-/// A history that may be a replacement or a copy of another, because no role is declared for it.
+/// A history whose role the user must declare.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct OpenRole {
     pub history: String,
+    /// The history that is production's if `history` is a copy.
     pub original: String,
+    pub doubt: Doubt,
+    /// Identifies this question in [`super::DECLARE_VARIABLE`], so that an answer counts once. Kvorum 0.7 reports none.
+    pub token: String,
+}
+
+/// Why the role of a history is open.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Doubt {
+    /// It saves to the other history's schedule, without its data.
+    Schedule,
+    /// The other history has replaced it.
+    Replaced,
+    /// It has the other history's data, and may be a copy or the replacement.
+    #[default]
+    #[serde(other)]
+    Source,
 }
 
 impl OpenRole {
+    /// Says what is open.
+    pub fn cause(&self) -> String {
+        let Self { history, original, .. } = self;
+        match self.doubt {
+            Doubt::Source => {
+                format!("history {history} may be a copy of history {original} or its replacement")
+            }
+            Doubt::Schedule => {
+                format!("history {history} shares a schedule with history {original}, but lacks its data")
+            }
+            Doubt::Replaced => {
+                format!("history {history} was replaced by history {original}, but has been saved since")
+            }
+        }
+    }
+
     /// Says what is open, and how to settle it. `store_flags` begins with a space.
     pub fn describe(&self, store_flags: &str) -> String {
-        let Self { history, original } = self;
+        let Self { history, original, .. } = self;
+        if self.doubt == Doubt::Schedule {
+            return format!(
+                "{}. If the cluster has lost its data, restore history {original}. If it is meant to be without that data, \
+                 repeat the save once with --acknowledge={original}, which keeps the old backups. To let retention delete \
+                 them, run `kvorumctl backup declare {history} --replace{store_flags}`",
+                self.cause()
+            );
+        }
         format!(
-            "history {history} may be a copy of history {original}, so a restore will ask which one is production. If \
-             {history} is production, run `kvorumctl backup declare {history} --replace{store_flags}`. Otherwise run \
-             that with --copy in place of --replace"
+            "{}, so a restore may have to ask which one is production. If {history} is production, run `kvorumctl backup \
+             declare {history} --replace{store_flags}`. Otherwise run that with --copy in place of --replace",
+            self.cause()
         )
     }
 }
@@ -95,7 +136,7 @@ pub struct Gap {
     pub end_revision: i64,
 }
 
-/// The result of `backup save`. Failed retention does not fail the backup.
+/// The result of `backup save`. The backup is stored, even if the retention has failed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct SaveResult {
@@ -110,6 +151,13 @@ pub struct SaveResult {
     /// The backup existed before this run, which only verified it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub adopted: bool,
+}
+
+impl SaveResult {
+    /// Returns the open role of the saved cluster itself.
+    pub fn undeclared(&self) -> Option<&OpenRole> {
+        self.unrelated.as_ref()?.open_role.as_ref().filter(|role| role.history == self.backup.history)
+    }
 }
 
 /// The result of `backup prune`.

@@ -16,7 +16,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-pub use backup::{AccessNote, DrillResult, KeyDigest, OpenRole};
+pub use backup::{AccessNote, Doubt, DrillResult, KeyDigest, OpenRole};
 pub use backup::{
     ArchiveStatus, BackupInfo, Gap, HistorySummary, PruneResult, RestoreResult, SaveResult,
     UnrelatedHistories, Window,
@@ -32,6 +32,18 @@ pub const OWNER_VARIABLE: &str = "KVORUM_OWNER";
 
 /// Tells a restore which backups are the target's own: `NAMESPACE/NAME`, and for a restore in place `,CLUSTER_ID`.
 pub const SUCCESSOR_VARIABLE: &str = "KVORUM_SUCCEEDS";
+
+/// Tells a writer or a restore the UID of the namespace `kube-system`, which identifies the Kubernetes cluster.
+pub const SITE_VARIABLE: &str = "KVORUM_SITE";
+
+/// Is `true` for a restore whose manifest has `ifAvailable`. It may be applied twice, so its `--replace` can be revoked.
+pub const IF_AVAILABLE_VARIABLE: &str = "KVORUM_IF_AVAILABLE";
+
+/// Tells a save the schedule's `acknowledgedHistories`, separated by commas.
+pub const ACKNOWLEDGED_VARIABLE: &str = "KVORUM_ACKNOWLEDGED";
+
+/// Tells a save the user's answer to an [`OpenRole`]: `replace-TOKEN` or `copy-TOKEN`.
+pub const DECLARE_VARIABLE: &str = "KVORUM_DECLARE";
 
 /// Keeps a result within the 4 kB of a termination message, even if JSON escapes every character.
 const MESSAGE_BYTES_MAX: usize = 1000;
@@ -86,7 +98,7 @@ fn bounded_line(text: &str, bytes_max: usize) -> String {
 pub enum FailureReason {
     /// A setting is invalid.
     /// Action: Fix the setting that the message names. If a drill "cannot decrypt", add the backup's private key to
-    /// [`identitySecret`](docs/backups/encryption-and-drills.md#prove-that-the-key-works).
+    /// [`identitySecret`](docs/backups/encryption.md#prove-that-the-key-works).
     InvalidArgument,
     /// The retries ran out, or the store's certificate is not trusted.
     /// Action: Check the service, `store.endpoint`, `store.region`, `store.caSecret` and egress policies. On a slow
@@ -237,7 +249,10 @@ mod tests {
             let history =
                 HistorySummary { id: "f".repeat(16), revision: i64::MAX, time, snapshot_bytes: u64::MAX };
             let listed = vec![history; UnrelatedHistories::LISTED_MAX];
-            let open_role = Some(OpenRole { history: "f".repeat(16), original: "f".repeat(16) });
+            let open_role = {
+                let id = || "f".repeat(16);
+                Some(OpenRole { history: id(), original: id(), doubt: Doubt::Schedule, token: id() })
+            };
             let unrelated = Some(UnrelatedHistories { listed, count: 1000, open_role });
             let prune_error = Some(FailureReason::StoreUnavailable.error(text.repeat(5000)));
             let outcome =

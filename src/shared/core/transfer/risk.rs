@@ -22,7 +22,7 @@ const CAUSE_BYTES_MAX: usize = 850;
 /// A loss or an exposure. Its name is its override, in `--accept` and in the `accept` fields of the CRDs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Risk {
-    /// Use the users and roles of the restored point, although they have changed since.
+    /// Use the users and roles of the base backup, although they have changed since.
     OldAccess,
     /// Use the newest users and roles that can be read, although they are known to have changed since.
     LostAccessChanges,

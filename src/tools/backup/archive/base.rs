@@ -1,5 +1,5 @@
-//! Takes a full backup whenever the end of the chain has no base: in a new chain, or after objects were lost. It also
-//! takes one after the access rules or the tenant limits have changed, because a restore gets those from its base.
+//! Takes a full backup whenever the end of the chain has no base: in a new chain, or after objects were lost. For etcd
+//! and below feature level 5, it also takes one after the access rules or the tenant limits have changed.
 //! A new recipient gets one too, so that its private key alone restores the latest point.
 //!
 //! A new chain belongs to the history of its first base. The same check finds where the window starts after
@@ -19,7 +19,7 @@ use crate::error::Result;
 use crate::format::layout::{AuthVersion, ChainHeader};
 use crate::format::segment::Stored;
 use crate::format::tenants::Table;
-use crate::history::Histories;
+use crate::history::{Histories, enter};
 use crate::member::{Member, read_tenant_limits};
 use crate::progress::silent;
 use crate::save::{SaveOptions, save};
@@ -90,7 +90,7 @@ impl<'a> Bases<'a> {
         monitor.wait_for_upload(0, chain.header.start_time).await;
         let (mut has_waited, mut last_listing) = (false, Duration::ZERO);
         loop {
-            let limits = self.read_limits(&chain).await;
+            let limits = if auth.copied().is_some() { None } else { self.read_limits(&chain).await };
             let started = Instant::now();
             let base = match fail_if_refused(self.find_base(&chain, limits).await)? {
                 Ok(base) => base,
@@ -103,13 +103,20 @@ impl<'a> Bases<'a> {
             let may_save = std::mem::take(&mut has_waited);
             match base {
                 None => self.missing.wait().await,
-                Some(Base { is_readable: true, rules, lacks_limits: false }) if auth.get() <= Some(rules) => {
+                Some(Base { is_readable: true, rules, lacks_limits })
+                    if auth.get() <= auth.copied().max(Some(rules))
+                        && (!lacks_limits || auth.copied().is_some()) =>
+                {
                     monitor.set_error(Activity::Base, None);
                     // One slow listing may only mean that this process was paused.
                     let usual = std::mem::replace(&mut last_listing, started.elapsed()).min(last_listing);
                     let idle = (usual * IDLE_TIME_PER_LISTING_TIME).min(DELAY_MAX);
                     let idle = idle.max(*flush_interval * FLUSHES_PER_CHECK);
-                    let _ = timeout(idle, auth.wait_for(|current| current > rules)).await;
+                    let _ = timeout(
+                        idle,
+                        auth.wait_for(|current| Some(current) > auth.copied().max(Some(rules))),
+                    )
+                    .await;
                     continue;
                 }
                 Some(_) if may_save => {}
@@ -138,6 +145,10 @@ impl<'a> Bases<'a> {
             monitor.wait_for_upload(backup.revision, backup.time).await;
             if chain.header.awaits_base {
                 (chain.header.history, chain.header.awaits_base) = (backup.history, false);
+                auth.set_history(&chain.header.history);
+                while monitor.record(Activity::Base, auth.store_rules(self.archiver).await).is_none() {
+                    sleep(RETRY_DELAY).await;
+                }
                 monitor.record(Activity::Base, self.archiver.write_history(&chain).await);
             } else if backup.history != chain.header.history {
                 return Ok(format!("backup {} belongs to another history", backup.name).into());
@@ -176,6 +187,7 @@ impl<'a> Bases<'a> {
             }
         }
         catalog.require_served("the archive's base is unknown", |object| object.name() == chain.id)?;
+        self.record_survival(&mut catalog, &chain.header.history).await;
         let stored = catalog.chain(&chain.id).ok_or_else(|| {
             let path = ChainHeader::path(&chain.id);
             Reason::StoreUnavailable.error(format!("cannot read {path} after writing it; check the store"))
@@ -204,6 +216,19 @@ impl<'a> Bases<'a> {
         };
         let best = describe(backup);
         Ok(Some(Base { is_readable: best.is_readable && self.is_replayable(span, backup).await?, ..best }))
+    }
+
+    /// Records that the cluster still serves, if another has taken over from it. The next check repeats a failed attempt.
+    async fn record_survival(&self, catalog: &mut Catalog, id: &str) {
+        let histories = Histories::of(catalog);
+        let entries = enter::find_outlived(&histories, id);
+        if !entries.is_empty()
+            && let Ok(member) = Member::choose(&self.archiver.client).await
+            && histories.get(id).is_some_and(|history| self.archiver.source(&member).may_own(history))
+            && matches!(member.find_corruption().await, Ok(None))
+        {
+            let _ = enter::store_entries(&self.archiver.store, catalog, id, entries).await;
+        }
     }
 
     /// A backup can have the new recipients before the segments do, if its writer was changed before the archiver.
@@ -236,7 +261,7 @@ impl<'a> Bases<'a> {
     }
 
     async fn save(&mut self, for_auth_change: bool) -> Result<BackupInfo> {
-        let Archiver { client, store, schedule, accepted, owner, scratch_dir, .. } = self.archiver;
+        let Archiver { client, store, schedule, accepted, place, scratch_dir, .. } = self.archiver;
         let backoff = if for_auth_change { &mut self.outdated } else { &mut self.missing };
         // A cluster that cannot give a base costs no snapshot, so it need not wait long.
         let member = Member::choose(client).await;
@@ -250,7 +275,7 @@ impl<'a> Bases<'a> {
             schedule: Some(schedule.clone()),
             for_auth_change,
             accepted: accepted.clone(),
-            owner: owner.clone(),
+            place: place.clone(),
             scratch_dir: scratch_dir.clone(),
             ..Default::default()
         };

@@ -14,13 +14,13 @@ use prost::Message;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::auth::AuthWatch;
+use super::auth::{AuthWatch, Reading};
 use super::heads::Heads;
 use super::status::Activity;
 use super::upload::Queue;
 use super::{Archiver, RETRY_DELAY, cluster_times};
 use crate::format::ancestry::{Ancestry, ancestry};
-use crate::format::layout::{AuthVersion, SegmentName, Timeline};
+use crate::format::layout::{SegmentName, Timeline};
 use crate::format::segment::{self, Record, Segment, TIME_RESOLUTION};
 use crate::format::witness::Witness;
 use crate::member::{Member, access_denied};
@@ -164,7 +164,7 @@ impl<'a> Capture<'a> {
             tokio::select! {
                 _ = flush.tick() => if self.is_due() { self.seal(&member.client).await },
                 Some((revision, time)) = probes.next() => self.heads.record(revision, time),
-                Some(version) = auth_probes.next() => self.record_auth(version),
+                Some(reading) = auth_probes.next() => self.record_auth(reading),
                 update = feed.next() => self.apply(&member.client, update?).await?,
             }
         }
@@ -186,7 +186,14 @@ impl<'a> Capture<'a> {
     }
 
     async fn reconnect(&mut self) -> Result<Member, Disconnect> {
-        let member = Member::choose(&self.archiver.client).await.map_err(Disconnect::Retry)?;
+        let chosen = Member::choose(&self.archiver.client).await;
+        // A restore must know of the change that has locked the archiver out.
+        if chosen.as_ref().is_err_and(|error| error.reason == Reason::ClusterAccessDenied)
+            && let Some(reading) = self.auth.read(&self.archiver.client).await
+        {
+            self.record_auth(reading);
+        }
+        let member = chosen.map_err(Disconnect::Retry)?;
         Position { revision: self.name.last, ..member.position }.check_precedes(member.position)?;
         self.check_continuity(&member).await?;
         Ok(member)
@@ -345,7 +352,10 @@ impl<'a> Capture<'a> {
         }
     }
 
-    fn record_auth(&self, version: AuthVersion) {
+    fn record_auth(&self, Reading { version, has_new_rules }: Reading) {
+        if has_new_rules {
+            self.queue.push_rules();
+        }
         if self.auth.advance(version) {
             self.queue.push_auth(version);
         }
@@ -357,9 +367,9 @@ impl<'a> Capture<'a> {
             return;
         }
         if (!self.name.is_heartbeat() || self.auth.get().is_none())
-            && let Some(version) = self.auth.read(client).await
+            && let Some(reading) = self.auth.read(client).await
         {
-            self.record_auth(version);
+            self.record_auth(reading);
         }
         let unknown =
             self.segment.lease_ttls.iter().filter(|(_, ttl)| **ttl == 0).map(|(id, _)| *id).collect();

@@ -1,8 +1,8 @@
 //! Continuous archiving for point-in-time recovery.
 //!
 //! A *chain* is a directory of segments with consecutive revisions of one history. Three loops run for it:
-//! `capture` turns a watch into segments, `upload` stores them, and `base` takes a full backup if there is none
-//! with the current access rules, which `auth` follows.
+//! `capture` turns a watch into segments, `upload` stores them, and `base` takes a full backup if there is none.
+//! `auth` follows the users, roles and tenant limits.
 //!
 //! Archivers need no lock. A segment is immutable, its name states its revisions, and a revision has the same events
 //! in every segment. So a second archiver only adds overlapping segments. Their times differ, and `restore::time`
@@ -41,8 +41,10 @@ use crate::format::layout::{self, ChainHeader, Encryption};
 use crate::format::segment::{self, Stored, TIME_RESOLUTION};
 use crate::format::witness::Witness;
 use crate::history::Histories;
+use crate::history::identify::Source;
 use crate::member::Member;
 use crate::store::Store;
+use crate::succession::Place;
 use crate::{plaintext, segments};
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -55,7 +57,7 @@ pub struct Archiver {
     pub schedule: String,
     pub flush_interval: Duration,
     pub accepted: Accepted,
-    pub owner: Option<String>,
+    pub place: Option<Place>,
     pub scratch_dir: PathBuf,
     pub monitor: Monitor,
 }
@@ -85,10 +87,10 @@ impl Archiver {
             {
                 self.monitor.start_chain(&chain.id, tip.revision);
                 let (id, (queue, segments)) = (chain.id.clone(), upload::queue());
-                let auth = AuthWatch::default();
+                let auth = AuthWatch::new(&chain);
                 let capture = Capture::new(self, &member, tip, queue, &auth).run(member, stopping);
                 ended = tokio::select! {
-                    (end, ()) = futures::future::join(capture, upload::run(self, &id, segments)) => end,
+                    (end, ()) = futures::future::join(capture, upload::run(self, &id, &auth, segments)) => end,
                     end = bases.maintain(chain, &auth) => Some(end?),
                 };
                 let Some(ChainEnd { cause, .. }) = &ended else { return Ok(()) };
@@ -115,7 +117,7 @@ impl Archiver {
         let witness = Witness::read(&self.client, member.leaderships.clone()).await;
         let mut clock_set_back_from = ended.and_then(|end| end.clock_set_back_from);
         let encryption = self.store.keys.encrypts().then_some(Encryption::Age);
-        if let Some(chain) = resumable_chain(&catalog, &self.schedule, &member) {
+        if let Some(chain) = resumable_chain(&catalog, &self.schedule, &self.source(&member)) {
             self.monitor.set_window(base::newest_window(&catalog, chain), false);
             if chain.end_time().duration_since(start_time) > TIME_RESOLUTION {
                 clock_set_back_from = Some(chain.end_time());
@@ -200,6 +202,10 @@ impl Archiver {
         catalog.require_served("it is unknown whether plaintext may be stored", is_passing).and(Err(refusal))
     }
 
+    fn source<'a>(&'a self, member: &'a Member) -> Source<'a> {
+        Source { place: self.place.as_ref(), ..member.as_source() }
+    }
+
     async fn write_header(&self, chain: &Chain) -> Result<()> {
         self.store.put(&ChainHeader::path(&chain.id), layout::encode(&chain.header)).await
     }
@@ -222,11 +228,11 @@ fn fail_if_refused<T>(result: Result<T>) -> Result<Result<T>> {
 }
 
 /// Returns the chain that the cluster most likely continues. Its [`Witness`] decides.
-fn resumable_chain<'a>(catalog: &'a Catalog, schedule: &str, member: &Member) -> Option<&'a Chain> {
-    let (histories, source) = (Histories::of(catalog), member.as_source());
+fn resumable_chain<'a>(catalog: &'a Catalog, schedule: &str, source: &Source<'_>) -> Option<&'a Chain> {
+    let histories = Histories::of(catalog);
     let candidates = catalog.chains.iter().filter(|chain| {
         chain.header.schedule == schedule
-            && chain.header.timeline.may_equal(&member.timeline)
+            && chain.header.timeline.may_equal(source.timeline)
             && histories.get(&chain.header.history).is_some_and(|history| source.may_own(history))
     });
     candidates.max_by_key(|chain| (chain.last_revision(), chain.header.start_time))

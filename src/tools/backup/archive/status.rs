@@ -108,6 +108,10 @@ impl Monitor {
             if unrelated.count > state.unrelated.as_ref().map_or(0, |known| known.count) {
                 self.log(ArchiveEvent::UnrelatedFound(&unrelated));
             }
+            let known = state.unrelated.as_ref().and_then(|known| known.open_role.as_ref());
+            if let Some(role) = unrelated.open_role.as_ref().filter(|role| Some(*role) != known) {
+                self.log(ArchiveEvent::Warning(&role.describe("")));
+            }
             (state.history, state.unrelated) = (history.to_owned(), Some(unrelated));
         });
     }

@@ -12,6 +12,7 @@ use kvorum_core::transfer::Gap;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::{sleep, timeout};
 
+use super::auth::AuthWatch;
 use super::status::Activity;
 use super::{Archiver, RETRY_DELAY};
 use crate::format::layout::{self, AuthVersion, SegmentName};
@@ -25,8 +26,15 @@ const HEARTBEATS_KEPT: usize = 2;
 const DELETE_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) enum Entry {
-    Segment { name: SegmentName, bytes: Bytes, gaps: Vec<Gap>, _space: OwnedSemaphorePermit },
+    Segment {
+        name: SegmentName,
+        bytes: Bytes,
+        gaps: Vec<Gap>,
+        _space: OwnedSemaphorePermit,
+    },
     Auth(AuthVersion),
+    /// The [`AuthWatch`] has new rules.
+    Rules,
 }
 
 pub(super) struct Queue {
@@ -51,13 +59,22 @@ impl Queue {
         self.send(Entry::Auth(version));
     }
 
+    pub(super) fn push_rules(&self) {
+        self.send(Entry::Rules);
+    }
+
     fn send(&self, entry: Entry) {
         self.entries.send(entry).expect("the uploader outlives the queue");
     }
 }
 
 /// Returns once the queue is dropped and everything in it is stored.
-pub(super) async fn run(archiver: &Archiver, chain: &str, mut entries: mpsc::UnboundedReceiver<Entry>) {
+pub(super) async fn run(
+    archiver: &Archiver,
+    chain: &str,
+    auth: &AuthWatch,
+    mut entries: mpsc::UnboundedReceiver<Entry>,
+) {
     let Archiver { store, monitor, .. } = archiver;
     let mut heartbeats = VecDeque::new();
     let put_marker = async |path: &str| {
@@ -70,6 +87,12 @@ pub(super) async fn run(archiver: &Archiver, chain: &str, mut entries: mpsc::Unb
             Entry::Segment { name, bytes, gaps, .. } => (*name, bytes.clone(), gaps),
             Entry::Auth(version) => {
                 put_marker(&version.path(chain)).await;
+                continue;
+            }
+            Entry::Rules => {
+                while monitor.record(Activity::Upload, auth.store_rules(archiver).await).is_none() {
+                    sleep(RETRY_DELAY).await;
+                }
                 continue;
             }
         };

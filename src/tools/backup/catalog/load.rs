@@ -10,8 +10,10 @@ use kvorum_core::transfer::{FailureReason as Reason, check_name};
 use super::withheld::{Subject, Withheld, is_withheld};
 use super::{Backup, Catalog, Chain, Orphan, Unreadable, infer};
 use crate::error::Result;
+use crate::format::entry::{Entry, SUCCESSION, Verb};
 use crate::format::layout::{self, AuthVersion, ChainHeader, DOCUMENT_BYTES_MAX, Manifest, SegmentName};
 use crate::format::role::{Declaration, Role};
+use crate::format::rules::{RULES, RulesName};
 use crate::format::segment::Stored;
 use crate::store::{Object, Store};
 
@@ -66,10 +68,28 @@ impl Catalog {
     pub(crate) async fn load(store: &Store) -> Result<Catalog> {
         let mut catalog = Catalog::load_only_backups(store).await?;
         catalog.load_chains(store).await?;
+        // These follow the backups and segments, because a writer stores the rules before either.
+        catalog.load_rules(store).await?;
+        catalog.load_entries(store).await?;
         // This comes last, because retention stores the assignments before it deletes anything.
         catalog.load_assignments(store).await?;
         infer::assign_histories(&mut catalog);
         Ok(catalog)
+    }
+
+    pub(crate) async fn load_rules(&mut self, store: &Store) -> Result<()> {
+        let objects: Vec<Object> = store.list(RULES).try_collect().await?;
+        let named =
+            objects.iter().filter_map(|object| Some((RulesName::parse(&object.path)?, object.modified)));
+        self.rules = named.collect();
+        Ok(())
+    }
+
+    async fn load_entries(&mut self, store: &Store) -> Result<()> {
+        let objects: Vec<Object> = store.list(SUCCESSION).try_collect().await?;
+        self.entries =
+            objects.iter().filter_map(|object| Entry::parse(object.path.split_once('/')?.1)).collect();
+        Ok(())
     }
 
     async fn load_backups(&mut self, store: &Store) -> Result<()> {
@@ -197,7 +217,12 @@ impl Catalog {
                         let subject = Subject::Declaration { history: history.to_owned() };
                         self.withhold(Withheld { subject, error });
                     }
-                    // A damaged one counts as a copy, which prunes nothing else. A restore that skips a copy warns.
+                    Err(_)
+                        if self
+                            .entries
+                            .iter()
+                            .any(|entry| entry.verb == Verb::Adopts && entry.history == history) => {}
+                    // Without its entries, a damaged one counts as a copy, which prunes nothing else.
                     read => {
                         self.roles.insert(history.to_owned(), read.map_or(Role::Copy, |read| read.role));
                     }

@@ -7,15 +7,17 @@ pub(crate) mod infer;
 mod load;
 pub(crate) mod withheld;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::{SignedDuration, Timestamp};
 use kvorum_core::transfer::{BackupInfo, FailureReason as Reason, Gap, TransferError, Window};
 
 use crate::error::Result;
 use crate::format::ancestry::{Ancestry, End, Leaderships};
+use crate::format::entry::Entry;
 use crate::format::layout::{self, Assignments, AuthVersion, ChainHeader, Manifest, SegmentName, Timeline};
 use crate::format::role::Role;
+use crate::format::rules::RulesName;
 use withheld::Withheld;
 
 /// Every backup and every chain in `chains` has a history, either its own or one from `infer`.
@@ -35,6 +37,10 @@ pub(crate) struct Catalog {
     pub inferred: BTreeMap<String, String>,
     /// The declarations by history ID.
     pub roles: BTreeMap<String, Role>,
+    /// The objects of the succession record. Manifests may repeat entries whose objects are gone.
+    pub entries: BTreeSet<Entry>,
+    /// The rules objects of all histories, with their modification times.
+    pub rules: BTreeMap<RulesName, Timestamp>,
     /// The objects that the store did not serve. The other fields say nothing about them.
     pub withheld: Vec<Withheld>,
 }
@@ -255,6 +261,14 @@ impl<'a> Span<'a> {
 impl Catalog {
     pub(crate) fn chain(&self, id: &str) -> Option<&Chain> {
         self.chains.iter().find(|chain| chain.id == id)
+    }
+
+    /// Returns the rules objects of a history, oldest first.
+    pub(crate) fn rules_of<'a>(
+        &'a self,
+        history: &str,
+    ) -> impl DoubleEndedIterator<Item = (&'a RulesName, &'a Timestamp)> {
+        self.rules.iter().filter(move |(name, _)| name.history == history)
     }
 
     /// Also returns the chains whose history is unknown.

@@ -183,7 +183,8 @@ impl Drill<'_> {
         let Located { catalog, member, point, .. } = located;
         let source = RestoreSource::Backups { store: store.clone(), selection: point.selection.clone() };
         let mut options = RestoreOptions {
-            own_identities: Vec::new(),
+            is_repeatable: false,
+            replaced_cluster_id: None,
             source,
             role: None,
             accepted: Accepted::default(),

@@ -55,22 +55,20 @@ pub(super) fn latest(catalog: &Catalog, schedule: Option<&str>, cluster: &Source
             .unwrap_or_else(|| Reason::BackupNotFound.error(message)));
     };
     let (id, schedule) = (history.id.to_owned(), schedule.map(str::to_owned));
-    let default = Selection { schedule, ..Selection::default() };
+    let default = Selection { schedule, place: history.place(), ..Selection::default() };
     let mut question = None;
     let warnings = match select::history(catalog, &default).map(|chosen| chosen.id) {
-        Ok(chosen) if chosen == id => relatives::find(catalog, &default, chosen)
-            .iter()
-            .filter_map(|code| relatives::describe(code))
-            .collect(),
+        Ok(chosen) if chosen == id => Vec::from_iter(
+            relatives::find(catalog, &default, chosen).and_then(|code| relatives::describe(&code)),
+        ),
         Ok(chosen) => {
-            let declaration = if histories.is_copy_of(&id, chosen) {
-                format!("{id} --replace")
-            } else {
-                format!("{chosen} --copy")
-            };
+            let is_successor = histories.succession().replaces(chosen, &id);
+            let declaration =
+                if is_successor { format!("{chosen} --copy") } else { format!("{id} --replace") };
             return Err(Reason::AmbiguousHistory.error(format!(
-"a restore would choose history {chosen}, but this cluster's is {id}. If restores should choose this \
-                 cluster, run `kvorumctl backup declare {declaration}`; otherwise give it its own store or schedule")));
+                "a restore would choose history {chosen}, but this cluster's is {id}. If restores should choose this \
+                 cluster, run `kvorumctl backup declare {declaration}`; otherwise give it its own store or schedule"
+            )));
         }
         // The restore would give no wrong data, and the user may have accepted the other histories.
         Err(error) => {

@@ -29,6 +29,13 @@ impl Label {
     /// Stored among the codes of the restore's warnings, but has no text. See `restore::lower`.
     pub(crate) const LOWERED: &str = "low";
 
+    /// Stored in the same way. The user has asked for the role, so a source that still serves does not revoke it.
+    pub(crate) const DECLARED: &str = "declared";
+
+    pub(crate) fn is_declared(&self) -> bool {
+        self.caveats.iter().any(|code| code == Self::DECLARED)
+    }
+
     /// Returns whether the cluster has given up the high revisions of its ancestors.
     pub(crate) fn is_lowered(&self) -> bool {
         self.caveats.iter().any(|code| code == Self::LOWERED)

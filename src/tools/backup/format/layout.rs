@@ -11,6 +11,8 @@
 //! archive/CHAIN/REVISION-STATE.auth    a version of the access rules that an archiver saw
 //! histories/NAME.json                  the histories of backups and chains that do not name theirs
 //! histories/HISTORY.role.json          whether a history is a replacement or a copy
+//! succession/ENTRY                     how a history is related to another; see `entry`
+//! rules/HISTORY/NAME.zst               users, roles and tenant limits; see `rules`
 //! drills/KEYID                         a key with which a drill has decrypted a backup
 //! policy/require-encryption            makes writers refuse to store plaintext
 //! ```
@@ -43,7 +45,7 @@ pub(crate) const CHAIN_FILE: &str = "chain.json";
 pub(crate) const DOCUMENT_BYTES_MAX: u64 = 1 << 20;
 const SNAPSHOT_SUFFIX: &str = ".db.zst";
 const HISTORY_MARKER_SUFFIX: &str = ".history";
-const AGE_SUFFIX: &str = ".age";
+pub(super) const AGE_SUFFIX: &str = ".age";
 const FORMAT_VERSION: u64 = 1;
 /// The version of the documents of encrypted objects. Kvorum 0.2 and 0.3 neither read nor delete those.
 const ENCRYPTED_FORMAT_VERSION: u64 = 2;
@@ -92,10 +94,10 @@ pub(crate) struct Ancestor {
     /// Set if the other history may have had writes of its own before `seen_time`. It had none before this time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub equal_until: Option<Timestamp>,
-    /// The other history was migrated from this one.
+    /// The other history was migrated or converted from this one.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub migrated: bool,
-    /// The other history began on a volume of this one, at another peer URL.
+    /// The other history began on a volume of this one, at another peer URL or in another Kubernetes cluster.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub cloned: bool,
 }
@@ -134,7 +136,11 @@ impl AuthVersion {
     }
 
     fn file(self) -> String {
-        format!("{}-{}.auth", self.revision, if self.enabled { "enabled" } else { "disabled" })
+        format!("{}-{}.auth", self.revision, self.state())
+    }
+
+    pub(super) fn state(self) -> &'static str {
+        if self.enabled { "enabled" } else { "disabled" }
     }
 
     pub(crate) fn parse(file: &str) -> Option<Self> {
@@ -208,7 +214,19 @@ pub(crate) struct Manifest {
     /// The `NAMESPACE/NAME` of the KvorumCluster. Absent outside Kubernetes, and before Kvorum 0.7.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub owner: Option<String>,
-    /// What the restore of the cluster declared.
+    /// Identifies the Kubernetes cluster of `owner`. Absent if the operator may not read that, and before Kvorum 0.8.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub site: Option<String>,
+    /// The names of the history's entries in the succession record. Absent before Kvorum 0.8.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub succession: Vec<String>,
+    /// The last revision of each other history in the store, read before the snapshot.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub seen: BTreeMap<String, i64>,
+    /// The save has also stored a rules object.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_rules: bool,
+    /// What the restore of the cluster declared, or `Replacement` if it stands in its source's place. Kvorum 0.7 reads it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role: Option<Role>,
     /// The member's peer URLs, if it was not at its registered ones. It may have run on a cloned volume.

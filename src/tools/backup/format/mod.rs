@@ -5,7 +5,8 @@
 //! | Module | Format |
 //! |---|---|
 //! | `layout` | The paths in a store, manifests and chain headers |
-//! | `role` | The declared role of a history |
+//! | `entry`, `role` | How histories are related, and the declared role that Kvorum 0.7 reads |
+//! | `rules` | Users, roles and tenant limits |
 //! | `segment`, `envelope`, `witness` | An archive segment, its encrypted form, and what it records about its cluster |
 //! | `ancestry`, `samples` | The evidence of which history an object belongs to |
 //! | `dead_records`, `key_digest`, `tenants` | Packed fields of a manifest |
@@ -14,6 +15,7 @@
 
 pub(crate) mod ancestry;
 pub(crate) mod dead_records;
+pub(crate) mod entry;
 pub(crate) mod envelope;
 mod fields;
 pub(crate) mod jumps;
@@ -21,6 +23,7 @@ pub(crate) mod key_digest;
 pub(crate) mod label;
 pub(crate) mod layout;
 pub(crate) mod role;
+pub(crate) mod rules;
 pub(crate) mod samples;
 pub(crate) mod segment;
 pub(crate) mod tenants;

@@ -1,4 +1,4 @@
-//! The role of a history, and the document with which `backup declare` stores it.
+//! The role of a history, and the document in which `backup declare` repeats it for Kvorum 0.7.
 
 use serde::{Deserialize, Serialize};
 

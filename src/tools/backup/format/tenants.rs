@@ -25,7 +25,7 @@ pub(crate) struct Table {
 
 /// Returns whether the cluster may have had limits that the backup lacks. Leaderships need the same feature level.
 pub(crate) fn are_unknown(manifest: &Manifest) -> bool {
-    manifest.tenant_limits.is_none() && manifest.leaderships.is_some()
+    manifest.tenant_limits.is_none() && manifest.leaderships.is_some() && !manifest.has_rules
 }
 
 /// Returns whether the backup holds at least one tenant. It needs no private key.

@@ -5,7 +5,7 @@
 //! not enough: etcd has no random ID, and restored volumes bring theirs along.
 //!
 //! Samples with an unknown digest key cannot show that the contents agree. If all else fits, the backup starts a history
-//! that continues theirs. Retention then keeps the old one, which may be another cluster's.
+//! that replaces theirs. If theirs is saved again, it was another cluster's, and that revokes the replacement.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,12 +17,14 @@ use kvorum_proto::kvorumpb::RevisionTimes;
 use super::{Histories, History};
 use crate::catalog::{Backup, Catalog};
 use crate::format::ancestry::{self, Ancestry, Leaderships};
+use crate::format::entry::Verb;
 use crate::format::label::Label;
 use crate::format::layout::{Ancestor, Samples, Timeline, derive_id};
 use crate::format::samples::{Match, Scan};
+use crate::succession::{Claim, Place};
 
 /// Keeps the lists in a manifest small. Older ancestors then count as unrelated.
-const RELATIVES_MAX: usize = 64;
+pub(super) const RELATIVES_MAX: usize = 64;
 
 /// Where a cluster's data came from.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -76,6 +78,8 @@ pub(crate) struct Source<'a> {
     pub leaderships: Option<&'a Leaderships>,
     pub times: &'a [RevisionTimes],
     pub away_at: Option<&'a str>,
+    pub place: Option<&'a Place>,
+    pub claim: Option<Claim>,
 }
 
 /// A history that the cluster may extend or continue, and the backup with which to compare it.
@@ -139,8 +143,15 @@ impl Source<'_> {
         ancestry::of_history(self.leaderships, &history.ends())
     }
 
-    /// A clone has its original's past. Only its address and its new leader tell the two apart.
+    fn has_other_site(&self, history: &History<'_>) -> bool {
+        self.place.zip(history.place()).is_some_and(|(own, other)| own.has_other_site(&other))
+    }
+
+    /// A clone has its original's past. Only its site, its address and its new leader tell the two apart.
     fn is_elsewhere(&self, history: &History<'_>) -> bool {
+        if self.has_other_site(history) {
+            return true;
+        }
         let Some(own) = self.leaderships else { return false };
         let mut manifests = history.backups.iter().map(|backup| &backup.manifest);
         if self.away_at.is_none() {
@@ -220,13 +231,16 @@ impl Source<'_> {
         if let Origin::Restored(ancestor) = self.origin {
             direct.insert(0, ancestor.clone());
         }
-        let replaced = self.replaced(histories, own, &direct, now);
-        // A history whose role is withheld may be a copy, which nothing replaces.
-        direct.extend(replaced.into_iter().filter(|other| !catalog.is_role_withheld(&other.history)));
-        if own.is_none() && self.away_at.is_some() {
-            let cloned = histories
-                .iter()
-                .filter(|other| other.timeline() == *self.timeline && self.ancestry(other) == Ancestry::Yes);
+        if let Some(etcd) = self.find_converted(&comparisons) {
+            direct.retain(|fork| fork.history != etcd.id);
+            direct.push(Ancestor { migrated: true, ..self.find_fork(etcd, etcd.summary().revision, now) });
+        }
+        if own.is_none() {
+            let cloned = histories.iter().filter(|other| {
+                (self.away_at.is_some() || self.has_other_site(other))
+                    && other.timeline() == *self.timeline
+                    && self.ancestry(other) == Ancestry::Yes
+            });
             direct.extend(cloned.map(|other| Ancestor {
                 cloned: true,
                 ..self.find_fork(other, other.summary().revision, now)
@@ -262,29 +276,17 @@ impl Source<'_> {
         Identity { history, continues, distinct_from, digest_key_changed }
     }
 
-    /// Returns the histories that had succeeded the source of a restore, and had ended before that restore. These
-    /// are the cluster's own earlier restores, which it gave up by going back to their source.
-    fn replaced(
-        &self,
-        histories: &Histories<'_>,
-        own: Option<&History<'_>>,
-        sources: &[Ancestor],
-        now: Timestamp,
-    ) -> Vec<Ancestor> {
-        let restored_at = match (self.origin, own) {
-            (Origin::Restored(Ancestor { seen_time: Some(time), .. }), None) => *time,
-            (Origin::Restored(_) | Origin::Imported { cluster_id: None, .. }, None) => now,
-            // Kvorum 0.3 recorded neither the time of a restore nor what it replaced.
-            (Origin::Restored(Ancestor { seen_time: None, .. }), Some(own)) => own.extent().start_time,
-            _ => return Vec::new(),
+    /// Returns the history of the etcd whose data directory the cluster has converted. It keeps that cluster ID.
+    fn find_converted<'a>(&self, comparisons: &[Comparison<'a>]) -> Option<&'a History<'a>> {
+        let Origin::Older { revision } = *self.origin else { return None };
+        let is_source = |other: &&Comparison<'a>| {
+            let timeline = other.candidate.history.timeline();
+            timeline.epoch.is_empty()
+                && timeline.cluster_id == self.timeline.cluster_id
+                && other.candidate.history.summary().revision <= revision
         };
-        let is_replaced = |other: &&History<'_>| {
-            other.extent().end_time <= restored_at
-                && !other.timeline().may_equal(self.timeline)
-                && own.is_none_or(|own| !histories.continued_by(other.id).contains(own.id))
-        };
-        let successors = sources.iter().flat_map(|source| histories.successors_of(&source.history));
-        successors.filter(is_replaced).map(|other| ancestor(other, 0, restored_at)).collect()
+        let rank = |other: &&Comparison<'a>| (other.found, other.candidate.history.summary().revision);
+        Some(comparisons.iter().filter(is_source).max_by_key(rank)?.candidate.history)
     }
 
     fn choose_own<'a>(&self, comparisons: &[Comparison<'a>], scan: &Scan) -> Option<&'a History<'a>> {
@@ -350,7 +352,13 @@ impl Source<'_> {
         let Timeline { cluster_id, epoch, incarnation } = self.timeline;
         let ancestors =
             histories.iter().flat_map(History::ancestors).map(|ancestor| ancestor.history.as_str());
-        let used: BTreeSet<&str> = histories.iter().map(|history| history.id).chain(ancestors).collect();
+        let ended = catalog
+            .entries
+            .iter()
+            .filter(|entry| entry.verb == Verb::Ends)
+            .map(|entry| entry.history.as_str());
+        let used: BTreeSet<&str> =
+            histories.iter().map(|history| history.id).chain(ancestors).chain(ended).collect();
         // An unreadable backup may be from an earlier cluster with the same identity.
         let unreadable = catalog.unread_backups().next().filter(|_| incarnation.is_empty());
         let salt = unreadable.map_or("", |entry| &entry.name);

@@ -5,28 +5,30 @@
 //! records with the store's `evidence`.
 //! `legacy` does that for the objects of Kvorum 0.2, which name none.
 //!
-//! A restored, migrated or recovered cluster starts a new history that *continues* the old one. A restore
-//! also continues the histories that had succeeded its source. If an old one stores anything afterwards, even
-//! without a new revision, both clusters were alive, and the two count as unrelated. A declared `role` overrides this.
-//! Without one, `open_role` keeps a restore and retention from relying on it.
+//! A restored, migrated or recovered cluster starts a new history, whose manifests name the old one as an *ancestor*.
+//! Whether it has also replaced that one is for [`crate::succession`] to decide. `standing` gives that rule the facts of a
+//! store, `unrecorded` the entries of older releases, and `enter` stores new entries.
 
-pub(crate) mod role;
-mod open_role;
+pub(crate) mod enter;
 pub(crate) mod evidence;
 pub(crate) mod identify;
+mod standing;
+mod unrecorded;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use jiff::Timestamp;
-use kvorum_core::transfer::{Gap, HistorySummary, UnrelatedHistories, Window};
+use kvorum_core::transfer::{Gap, HistorySummary, Window};
 
 use crate::catalog::{Backup, Catalog, Chain, Span, gaps};
 use crate::format::ancestry::End;
 use crate::format::layout::{Ancestor, AuthVersion, Timeline};
 use crate::format::role::Role;
 use crate::format::segment::merge_gaps;
+use crate::succession::{Place, Succession};
 
 /// The cluster from which another was restored may still run, and show that only with its next monthly backup.
 pub(crate) const ANCESTOR_SILENCE: Duration = Duration::from_hours(32 * 24);
@@ -113,6 +115,28 @@ impl<'a> History<'a> {
             || end_time > record.seen_time.unwrap_or_else(|| child.extent().start_time)
     }
 
+    /// Returns its ancestors, and the histories that it left by a rollback.
+    pub(crate) fn predecessors(&self) -> BTreeSet<&'a str> {
+        self.ancestors()
+            .iter()
+            .map(|ancestor| ancestor.history.as_str())
+            .chain(self.distinct_from())
+            .collect()
+    }
+
+    /// Returns whether no restore or migration separates the two, but at most a recovery, a rollback or a clone.
+    pub(crate) fn has_volumes_of(&self, other: &History<'_>) -> bool {
+        let incarnation = self.timeline().incarnation;
+        !incarnation.is_empty() && incarnation == other.timeline().incarnation
+    }
+
+    /// Returns where the newest backup with an owner was taken.
+    pub(crate) fn place(&self) -> Option<Place> {
+        let mut manifests = self.backups.iter().rev().map(|backup| &backup.manifest);
+        manifests
+            .find_map(|manifest| Some(Place { owner: manifest.owner.clone()?, site: manifest.site.clone() }))
+    }
+
     pub(crate) fn distinct_from(&self) -> BTreeSet<&'a str> {
         self.backups.iter().flat_map(|backup| &backup.manifest.distinct_from).map(String::as_str).collect()
     }
@@ -165,7 +189,11 @@ impl<'a> History<'a> {
 }
 
 /// The histories of a catalog, and how they are related.
-pub(crate) struct Histories<'a>(BTreeMap<&'a str, History<'a>>);
+pub(crate) struct Histories<'a> {
+    catalog: &'a Catalog,
+    all: BTreeMap<&'a str, History<'a>>,
+    succession: OnceLock<Succession>,
+}
 
 impl<'a> Histories<'a> {
     pub(crate) fn of(catalog: &'a Catalog) -> Self {
@@ -180,82 +208,25 @@ impl<'a> Histories<'a> {
             (history.id, history.declared) = (id, catalog.roles.get(*id).copied());
             history.backups.sort_by_key(|backup| (backup.info().revision, backup.time()));
         }
-        Self(all)
+        Self { catalog, all, succession: OnceLock::new() }
     }
 
     pub(crate) fn get(&self, id: &str) -> Option<&History<'a>> {
-        self.0.get(id)
+        self.all.get(id)
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &History<'a>> {
-        self.0.values()
+        self.all.values()
     }
 
-    /// Returns the IDs of the histories that `id` continues, directly or not.
-    pub(crate) fn continued_by(&self, id: &str) -> BTreeSet<&'a str> {
-        let (mut found, mut open) = (BTreeSet::new(), Vec::from_iter(self.get(id)));
-        while let Some(child) = open.pop() {
-            let recorded = child.ancestors().into_iter().filter_map(|ancestor| {
-                self.get(&ancestor.history).filter(|parent| !parent.lived_on(ancestor, child))
-            });
-            let originals = self.originals_of(child);
-            let parents = recorded.chain(self.recovered_by(child)).chain(self.replaced_by(child));
-            let parents = parents.filter(|parent| !originals.contains(parent.id));
-            open.extend(parents.filter(|parent| parent.id != id && found.insert(parent.id)));
+    /// Returns the ancestors of a history's own fork, without those that it inherited from them.
+    pub(crate) fn parents(&self, history: &History<'a>) -> Vec<&'a Ancestor> {
+        let mut own = history.ancestors();
+        for parent in history.ancestors().into_iter().filter_map(|ancestor| self.get(&ancestor.history)) {
+            own = &own - &parent.ancestors();
         }
-        found
-    }
-
-    /// Returns the histories that continue `id`, or that name it as an ancestor if it is no longer in the store.
-    pub(crate) fn successors_of(&self, id: &str) -> Vec<&History<'a>> {
-        let is_successor = |other: &&History<'a>| match self.get(id) {
-            Some(_) => self.continued_by(other.id).contains(id),
-            None => {
-                other.ancestors().iter().any(|ancestor| ancestor.history == id)
-                    && !self.originals_of(other).contains(id)
-            }
-        };
-        self.iter().filter(is_successor).collect()
-    }
-
-    /// Infers the ancestor of a recovered history of Kvorum 0.2, which recorded none.
-    fn recovered_by(&self, child: &History<'_>) -> Option<&History<'a>> {
-        let is_recorded = child.backups.iter().any(|backup| backup.manifest.samples.is_some());
-        if is_recorded { None } else { self.ended_by_recovery(&child.timeline(), child.extent().start_time) }
-    }
-
-    /// Returns the last history of an earlier epoch that had ended by `time`.
-    fn ended_by_recovery(&self, own: &Timeline, time: Timestamp) -> Option<&History<'a>> {
-        let recoveries = |timeline: &Timeline| timeline.epoch.split('-').next()?.parse::<u64>().ok();
-        let count = recoveries(own).filter(|count| *count > 0)?;
-        let earlier = self.iter().filter(|parent| {
-            let timeline = parent.timeline();
-            timeline.cluster_id == own.cluster_id
-                && (timeline.incarnation.is_empty() || timeline.incarnation == own.incarnation)
-                && recoveries(&timeline).is_some_and(|earlier| earlier < count)
-                && parent.last_write_time() <= time
-        });
-        earlier.max_by_key(|parent| parent.last_write_time())
-    }
-
-    /// Returns those of `candidates` that no other candidate continues.
-    pub(crate) fn newest_of(&self, mut candidates: Vec<History<'a>>) -> Vec<History<'a>> {
-        let continued: BTreeSet<_> =
-            candidates.iter().flat_map(|history| self.continued_by(history.id)).collect();
-        if candidates.iter().any(|history| !continued.contains(history.id)) {
-            candidates.retain(|history| !continued.contains(history.id));
-        }
-        candidates
-    }
-
-    pub(crate) fn unrelated_to(&self, id: &str) -> UnrelatedHistories {
-        let continued = self.continued_by(id);
-        let others = self.iter().filter(|history| history.id != id && !continued.contains(history.id));
-        let mut listed: Vec<_> =
-            others.filter(|other| !self.is_copy_of(other.id, id)).map(History::summary).collect();
-        listed.sort_by_key(|summary| Reverse(summary.time));
-        let count = listed.len();
-        listed.truncate(UnrelatedHistories::LISTED_MAX);
-        UnrelatedHistories { listed, count, open_role: self.open_role_around(id) }
+        // Only the times show what it inherited from a history that has been deleted.
+        let fork = own.iter().filter_map(|ancestor| ancestor.seen_time).max();
+        own.into_iter().filter(|ancestor| ancestor.seen_time == fork).collect()
     }
 }

@@ -9,6 +9,7 @@
 //! |---|---|
 //! | `format::layout`, `format::segment` | Fields and file name tags that earlier releases did not write |
 //! | `format::label`, `history::identify` | Labels and restores of 0.3, which recorded less |
+//! | `history::unrecorded` | Histories of 0.7 and older, which have no entries in the succession record |
 //! | `history::evidence` | Backups of 0.2, which have no samples |
 //! | `restore::time` | Segments of 0.2, which record no gaps |
 //! | `restore::bump` | The revisions of a cluster that 0.4 has restored |

@@ -1,8 +1,8 @@
 //! Chooses the access rules of a restored cluster: whether authentication is enabled, and its users and roles.
 //!
 //! A restore takes the keys back in time, but must not let in a client that the cluster has shut out since. So the rules
-//! come from the newest readable backup of the restored history, and authentication stays enabled if the point, the
-//! newest known rules or the target had it enabled.
+//! are the newest readable ones, from a rules object or a backup. Authentication stays enabled if the point, the newest
+//! known rules or the target had it enabled.
 //!
 //! | Backup | Authentication | Users |
 //! |---|---|---|
@@ -10,8 +10,11 @@
 //! | friday | enabled | root, bob |
 //! | The restored cluster | enabled | root, bob |
 //!
-//! Manifests and archives record the version of the rules. So a store can show that there were later ones than any
-//! backup has, and the restore then refuses. Another history never supplies rules, because it may be a copy's.
+//! A history that has replaced the restored one supplies the rules if it has rules objects. No other history does,
+//! because it may be a copy's.
+//!
+//! For etcd and below feature level 5, the archive records only the version of the rules. A store can then show that
+//! there were later ones than it holds, and the restore refuses.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -19,14 +22,16 @@ use std::path::Path;
 use bytes::Bytes;
 use kvorum_core::transfer::{Accepted, AccessNote, FailureReason as Reason, Risk};
 use kvorum_proto::authpb::{Role, User};
+use kvorum_proto::kvorumpb::{Auth, Tenant};
 use kvorum_snapshot::AuthImage;
 
 use crate::catalog::withheld::is_withheld;
 use crate::catalog::{Backup, Catalog};
 use crate::error::Result;
 use crate::format::layout::{AuthVersion, Manifest};
-use crate::history::Histories;
+use crate::history::{Histories, History};
 use crate::progress::Progress;
+use crate::rules;
 use crate::scanner::scan_backup;
 use crate::store::Store;
 
@@ -35,15 +40,21 @@ pub(super) const NEWER_MARK: &str = "newer-rules";
 
 const ROOT: &str = "root";
 
+/// If the newest rules objects have another key, so have most of those before them.
+const OBJECTS_TRIED: usize = 3;
+
 /// What a restore knows about access rules, apart from those of its point.
 #[derive(Debug, Default)]
 pub(super) struct Access {
-    /// The name of the point's base backup.
+    /// Describes the point's base, as in "backup monday".
     base: String,
-    /// The name and the rules of the newest readable backup, if they may differ from the point's.
+    /// Describes the newest readable rules and has them, if they may differ from the point's.
     newer: Option<(String, AuthImage)>,
-    /// Why a still newer backup cannot be read.
+    /// The tenant limits of the newest readable rules object, unless the base has later ones.
+    pub tenants: Option<Vec<Tenant>>,
+    /// Why still newer rules cannot be read.
     unreadable: Option<String>,
+    has_unreadable_object: bool,
     /// Names a newer backup that the store withholds, if its rules are unknown.
     withheld: Option<String>,
     known: Known,
@@ -54,8 +65,10 @@ pub(super) struct Access {
 #[derive(Debug, Default)]
 struct Known {
     own: Option<AuthVersion>,
-    /// Those of the histories that continue the restored one, by ID.
+    /// Those of the histories that may have replaced the restored one, by ID.
     successors: Vec<(String, AuthVersion)>,
+    /// A history whose rules are not used had authentication enabled.
+    was_closed: bool,
 }
 
 impl Known {
@@ -65,17 +78,18 @@ impl Known {
         let timeline = history.timeline();
         let baseless = catalog.orphans.iter().map(|orphan| &orphan.chain);
         let baseless = baseless.filter(|chain| chain.header.timeline.may_equal(&timeline));
-        let own = baseless.flat_map(|chain| chain.auth.iter().copied()).chain(history.newest_auth()).max();
-        let successors = histories.successors_of(id).into_iter();
-        let successors = successors.filter_map(|other| Some((other.id.to_owned(), other.newest_auth()?)));
-        Self { own, successors: successors.collect() }
+        let newest = |history: &History<'_>| {
+            history.newest_auth().max(catalog.rules_of(history.id).next_back().map(|(name, _)| name.version))
+        };
+        let own = baseless.flat_map(|chain| chain.auth.iter().copied()).chain(newest(history)).max();
+        let successors = histories.possible_successors(history).into_iter();
+        let successors = successors.filter_map(|other| Some((other.id.to_owned(), newest(other)?)));
+        Self { own, successors: successors.collect(), was_closed: false }
     }
 
     fn is_closed(&self) -> bool {
-        self.own
-            .iter()
-            .chain(self.successors.iter().map(|(_, version)| version))
-            .any(|version| version.enabled)
+        let mut versions = self.own.iter().chain(self.successors.iter().map(|(_, version)| version));
+        self.was_closed || versions.any(|version| version.enabled)
     }
 
     /// Enabling authentication changes no user, and does not raise the revision.
@@ -93,7 +107,7 @@ impl Known {
 }
 
 impl Access {
-    /// Downloads a later backup only if its rules may differ from those of `base`.
+    /// Downloads a later backup only if no rules object is as new.
     pub(super) async fn read(
         store: &Store,
         catalog: &Catalog,
@@ -103,17 +117,28 @@ impl Access {
         progress: &Progress,
     ) -> Result<Self> {
         let known = Known::of(catalog, &base.info.history);
-        let mut access = Self { base: base.info.name.clone(), known, ..Self::default() };
+        let mut access = Self { base: format!("backup {}", base.info.name), known, ..Self::default() };
         if accepted.contains(Risk::OldAccess) {
             return Ok(access);
         }
-        for Backup { manifest, .. } in later_backups(catalog, base) {
+        let own = base.info.history.as_str();
+        let histories = Histories::of(catalog);
+        let current = histories.succession().current_of(own);
+        let mut history = own;
+        if current != own && access.read_object(store, catalog, current, base).await? {
+            access.known = Known { was_closed: access.known.is_closed(), ..Known::of(catalog, current) };
+            history = current;
+        } else {
+            access.read_object(store, catalog, own, base).await?;
+        }
+        let stored = access.newer.as_ref().map(|(_, rules)| AuthVersion::of(rules));
+        for Backup { manifest, .. } in later_backups(catalog, history, base, stored) {
             let name = &manifest.info.name;
             let cause = match &manifest.info.suspect {
                 Some(_) => "it is suspect".to_owned(),
                 None => match scan_backup(store, manifest, None, scratch, progress).await {
                     Ok(scan) => {
-                        access.newer = Some((name.clone(), scan.rules));
+                        access.newer = Some((format!("backup {name}"), scan.rules));
                         break;
                     }
                     Err(error) if error.reason.is_transient() || error.reason == Reason::LocalIoError => {
@@ -137,11 +162,51 @@ impl Access {
         Ok(access)
     }
 
+    /// Takes what the history's newest readable rules object adds to `base`. Returns whether it found one.
+    async fn read_object(
+        &mut self,
+        store: &Store,
+        catalog: &Catalog,
+        id: &str,
+        base: &Manifest,
+    ) -> Result<bool> {
+        let is_own = id == base.info.history;
+        for (name, modified) in catalog.rules_of(id).rev().take(OBJECTS_TRIED) {
+            let found = match rules::read(store, name).await {
+                Ok(found) => found,
+                Err(error) if error.reason.is_transient() => return Err(error),
+                Err(error) => {
+                    self.has_unreadable_object = true;
+                    self.unreadable
+                        .get_or_insert(format!("the newest rules cannot be used: {:.300}", error.message));
+                    continue;
+                }
+            };
+            if !is_own || Some(name.version) > base.auth {
+                let Auth { enabled, revision, users, roles } = found.auth.unwrap_or_default();
+                let source = format!("the record of history {id} at {modified:.0}");
+                self.newer = Some((source, AuthImage { enabled, revision, users, roles }));
+            }
+            // An object precedes the base that was saved with it. It has later limits only if it is the newest.
+            let is_base_later =
+                catalog.backup(&base.info.name).is_ok_and(|stored| stored.modified > *modified)
+                    && (!base.has_rules || self.has_unreadable_object);
+            self.tenants = (!is_own || !is_base_later).then_some(found.tenants);
+            return Ok(true);
+        }
+        Ok(false)
+    }
+
+    /// Returns whether the store has newer rules than those that apply, which may have other tenant limits.
+    pub(super) fn has_unreadable(&self) -> bool {
+        self.has_unreadable_object
+    }
+
     pub(super) fn has_newer(&self) -> bool {
         self.newer.is_some()
     }
 
-    /// Returns the name of the backup whose users and roles apply, and its rules.
+    /// Returns the source of the users and roles that apply, and its rules.
     fn source<'a>(&'a self, point: &'a AuthImage) -> (&'a str, &'a AuthImage) {
         self.newer.as_ref().map_or((&self.base, point), |(name, rules)| (name, rules))
     }
@@ -160,21 +225,21 @@ impl Access {
         const EFFECT: &str = "so a deleted user or an old password may work again";
         let (name, rules) = self.source(point);
         let version = AuthVersion::of(rules);
-        if accepted.contains(Risk::OldAccess) {
+        // Without authentication, no user can let a client in.
+        let is_open = !point.enabled && !rules.enabled && !self.known.is_closed();
+        if is_open || accepted.contains(Risk::OldAccess) {
             return None;
         }
         if self.known.has_changed_after(version) {
             let remedy = match &self.unreadable {
-                Some(problem) => format!("{problem}. Make that backup readable"),
+                Some(problem) => format!("{problem}. Make that readable"),
                 None => "if the source still runs, save a backup of it first".to_owned(),
             };
-            return Some(format!(
-                "users, passwords or roles changed after backup {name}, {EFFECT}; {remedy}"
-            ));
+            return Some(format!("users, passwords or roles changed after {name}, {EFFECT}; {remedy}"));
         }
         let id = self.known.find_other_successor(version)?;
         Some(format!(
-            "history {id} continues the restored one, and has other users, passwords or roles than backup {name}, \
+            "history {id} continues the restored one, and has other users, passwords or roles than {name}, \
              {EFFECT}; restore that history, or run `kvorumctl backup declare {id} --copy` if it is a copy"
         ))
     }
@@ -186,7 +251,7 @@ impl Access {
         risks.extend(self.withheld.clone().map(|cause| (Risk::WithheldObjects, cause)));
         if self.needs_closing(point, accepted) && !self.can_close(point) && !self.is_target_closed {
             let cause = format!(
-                "the source has had authentication enabled, but backup {} has no root user, so every client could read \
+                "the source has had authentication enabled, but {} has no root user, so every client could read \
                  and write all keys; enable authentication on the target first",
                 self.source(point).0
             );
@@ -213,12 +278,12 @@ impl Access {
         if differences.is_empty() && !is_lost && !self.is_target_closed {
             return (rules, None);
         }
-        let mut summary = format!("users and roles come from backup {name}");
+        let mut summary = format!("users and roles come from {name}");
         summary.extend(self.is_target_closed.then_some(", in place of the target's own users and passwords"));
         summary.extend(is_lost.then_some(", without the changes after it"));
         let mut undo = Vec::new();
         if !differences.is_empty() {
-            summary += ". Since the restored point";
+            summary = format!("{summary}. Since {}", self.base);
             undo.push(Risk::OldAccess);
             undo.extend((!point.enabled && self.known.is_closed()).then_some(Risk::OpenAccess));
         }
@@ -243,15 +308,20 @@ pub(crate) fn assess_file(catalog: &Catalog, backup: &Manifest) -> Option<(Risk,
     Some((Risk::OldAccess, cause))
 }
 
-/// Returns the backups of the history that may have later rules than `base`, newest first.
-fn later_backups<'a>(catalog: &'a Catalog, base: &Manifest) -> Vec<&'a Backup> {
+/// Returns the backups of a history that may have later rules than `stored`, or else than `base`. The newest is first.
+fn later_backups<'a>(
+    catalog: &'a Catalog,
+    id: &str,
+    base: &Manifest,
+    stored: Option<AuthVersion>,
+) -> Vec<&'a Backup> {
     let position = |manifest: &Manifest| (manifest.info.revision, manifest.auth, manifest.info.time);
-    let is_later = |manifest: &Manifest| match manifest.auth.zip(base.auth) {
+    let is_later = |manifest: &Manifest| match manifest.auth.zip(stored.or(base.auth)) {
         Some((version, own)) => version > own,
         // Kvorum 0.3 recorded no version.
-        None => position(manifest) > position(base),
+        None => stored.is_none() && position(manifest) > position(base),
     };
-    let own = catalog.backups.iter().filter(|backup| backup.info().history == base.info.history);
+    let own = catalog.backups.iter().filter(|backup| backup.info().history == id);
     let mut later: Vec<_> = own.filter(|backup| is_later(&backup.manifest)).collect();
     later.sort_by_key(|backup| position(&backup.manifest));
     later.reverse();
@@ -352,12 +422,14 @@ mod tests {
             ("on 4 root a", None, "on 5", &[], Err("LostAccessChanges")),
             ("on 4 root a", None, "on 5", &[Lost], Ok("on 4 root a")),
             ("on 4 root a", None, "on 5", &[Old], Ok("on 4 root a")),
+            ("off 1", None, "off 3", &[], Ok("off 1")),
+            ("on 4 root a", None, "off 6", &[], Err("LostAccessChanges")),
             ("off 1", None, "on 3", &[], Err("LostAccessChanges,OpenAccess")),
             ("off 1", None, "on 3", &[Old], Err("OpenAccess")),
             ("off 1", None, "on 3", &[Old, Open], Ok("off 1")),
         ];
         for (point, newer, last, accepted, expected) in cases {
-            let known = Known { own: Some(AuthVersion::of(&rules(last))), successors: Vec::new() };
+            let known = Known { own: Some(AuthVersion::of(&rules(last))), ..Known::default() };
             let access = Access {
                 newer: newer.map(|newer| (String::new(), rules(newer))),
                 known,

@@ -19,6 +19,7 @@ pub(crate) enum Caveat {
     Fenced,
     OldStore,
     UnknownLimits,
+    UnreadableRules,
 }
 
 pub(crate) const SKIPPED_WITHHELD: &str = "objects that the store withholds were skipped, so it may have newer data, \
@@ -87,6 +88,12 @@ const ALL: &[(Caveat, &str, &str)] = &[
         "tenant limits are unknown, because the backup does not record them; if the source had tenants, set them with \
          `kvorumctl tenant set` or in spec.tenants",
     ),
+    (
+        Caveat::UnreadableRules,
+        "unreadable-rules",
+        "tenant limits may be out of date, because the store's newest record of them is damaged, withheld or encrypted to \
+         another key; check them with `kvorumctl tenant list`",
+    ),
 ];
 
 impl Caveat {
@@ -123,5 +130,5 @@ fn skips_newer(histories: &Histories<'_>, selection: &Selection, plan: &Plan) ->
     let Selection { backup: None, schedule: Some(_), target: Target::Latest, .. } = selection else {
         return false;
     };
-    plan.seen_revision > plan.revision || !histories.successors_of(&plan.base.info.history).is_empty()
+    plan.seen_revision > plan.revision || !histories.succession().is_last(&plan.base.info.history)
 }

@@ -12,20 +12,17 @@ use prost::Message;
 
 use super::bump::SAFE_LIMIT;
 use crate::catalog::Catalog;
-use crate::history::{Histories, History};
+use crate::history::Histories;
 
 /// Returns whether the clients of this history were last served by a cluster whose revisions were lowered.
 pub(super) fn is_recorded(catalog: &Catalog, history: &str) -> bool {
     let histories = Histories::of(catalog);
-    let line = histories.get(history).into_iter().chain(histories.successors_of(history));
-    let last = histories.newest_of(line.cloned().collect());
-    let is_lowered = |history: &History<'_>| {
-        // A migration does not pass the mark on.
-        let ancestors = histories.continued_by(history.id).into_iter().filter_map(|id| histories.get(id));
-        let mut backups = ancestors.flat_map(|ancestor| &ancestor.backups).chain(&history.backups);
-        history.summary().revision < SAFE_LIMIT && backups.any(|backup| backup.manifest.revisions_lowered)
-    };
-    !last.is_empty() && last.iter().all(is_lowered)
+    let succession = histories.succession();
+    let Some(last) = histories.get(succession.current_of(history)) else { return false };
+    // A migration does not pass the mark on.
+    let line = histories.iter().filter(|other| other.id == last.id || succession.replaces(last.id, other.id));
+    let mut backups = line.flat_map(|history| &history.backups);
+    last.summary().revision < SAFE_LIMIT && backups.any(|backup| backup.manifest.revisions_lowered)
 }
 
 /// The create and mod revisions of the live keys.

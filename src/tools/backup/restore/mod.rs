@@ -53,12 +53,15 @@ use crate::member::list_tenants;
 use crate::progress::Progress;
 use crate::snapshot_file::SnapshotFile;
 use crate::store::{Store, StoreConfig};
+use crate::succession::Place;
 
 pub struct RestoreOptions {
     pub source: RestoreSource,
     pub role: Option<Role>,
-    /// The target's own owner and cluster ID. Without a `role`, it is the replacement of a history that they wrote.
-    pub own_identities: Vec<String>,
+    /// The request may be applied again in a rehearsal, so a source that still serves revokes its `role`.
+    pub is_repeatable: bool,
+    /// The cluster that a restore in place replaces. It identifies that cluster's backups if they record no place.
+    pub replaced_cluster_id: Option<String>,
     pub accepted: Accepted,
     pub bump: Bump,
     /// A revision that clients have seen, and that the bump must also pass. Zero if none is known.
@@ -89,6 +92,8 @@ pub struct Selection {
     pub history: Option<String>,
     pub schedule: Option<String>,
     pub target: Target,
+    /// Where the restored cluster runs. It prefers the history of that place.
+    pub place: Option<Place>,
 }
 
 impl RestoreSource {
@@ -96,7 +101,7 @@ impl RestoreSource {
         match self {
             Self::Snapshot { store: None, path, .. } => path.clone(),
             Self::Snapshot { store: Some(store), path, .. } => format!("{path} in {}", store.url),
-            Self::Backups { store, selection: Selection { backup, history, schedule, target } } => {
+            Self::Backups { store, selection: Selection { backup, history, schedule, target, .. } } => {
                 let parts = [
                     Some(store.url.to_string()),
                     schedule.as_ref().map(|name| format!("schedule {name}")),
@@ -271,11 +276,12 @@ impl Restore<'_> {
         let mut label = Label {
             restore_id: self.options.source.id(),
             time: Some(self.start_time.max(seen.newest_time)),
-            caveats: planned.caveats(),
+            caveats: planned.caveats().into_iter().chain(self.declared_mark()).collect(),
             role: self.options.role.or_else(|| self.infer_role(planned)),
             history: Some((plan.base.info.history.clone(), plan.seen_revision)),
         };
         label.caveats.extend(settings.access.has_newer().then(|| access::NEWER_MARK.to_owned()));
+        label.caveats.extend(settings.access.has_unreadable().then(|| Caveat::UnreadableRules.code()));
         if may_stream && let Some(streamed) = self.prepare_stream(planned, &seen).await? {
             let label = self.add_revision_caveats(label.clone(), &seen, plan.revision)?;
             if let Some(loaded) = streamed.load(self.client, &label.to_string(), scratch).await? {
@@ -289,7 +295,14 @@ impl Restore<'_> {
 
     fn infer_role(&self, Planned { catalog, plan, .. }: Planned<'_>) -> Option<Role> {
         let histories = Histories::of(catalog);
-        histories.is_own(&plan.base.info.history, &self.options.own_identities).then_some(Role::Replacement)
+        let current = histories.get(histories.succession().current_of(&plan.base.info.history))?;
+        let is_own = self.options.replaced_cluster_id.as_ref() == Some(&current.timeline().cluster_id);
+        (is_own && current.place().is_none()).then_some(Role::Replacement)
+    }
+
+    fn declared_mark(&self) -> Option<String> {
+        let is_declared = self.options.role == Some(Role::Replacement) && !self.options.is_repeatable;
+        is_declared.then(|| Label::DECLARED.to_owned())
     }
 
     async fn read_settings(&self, planned: Planned<'_>) -> Result<Settings> {
@@ -331,6 +344,7 @@ impl Restore<'_> {
             Seen::new([(survey.base.revision, modified)], self.options.above_revision).lowered_if(lowers);
         let mut label =
             Label { restore_id: self.options.source.id(), role: self.options.role, ..Label::default() };
+        label.caveats.extend(self.declared_mark());
         let local_path = input.file.path();
         let fences = load::blocking(move || kvorum_snapshot::fences(&local_path)).await;
         label.caveats.extend(fences.is_ok_and(|ids| !ids.is_empty()).then(|| Caveat::Fenced.code()));

@@ -1,7 +1,7 @@
 //! Chooses the history to restore, and refuses if the store leaves a doubt.
 
 use jiff::Timestamp;
-use kvorum_core::transfer::{FailureReason as Reason, HistorySummary, OpenRole, TransferError};
+use kvorum_core::transfer::{Doubt, FailureReason as Reason, HistorySummary, TransferError};
 
 use super::Selection;
 use super::plan::Target;
@@ -42,107 +42,105 @@ pub(crate) fn history<'a>(catalog: &'a Catalog, selection: &Selection) -> Result
             .cloned()
             .unwrap_or_else(|| Reason::BackupNotFound.error(message)));
     }
+    let target = selection.target;
     if selection.history.is_none() {
-        drop_superseded(&histories, &mut candidates, selection.target)?;
+        candidates = match target {
+            Target::Latest => candidates,
+            Target::Time(time) => at_time(&histories, candidates, time)?,
+            Target::Revision(revision) => at_revision(candidates, revision),
+        };
     }
-    match <[_; 1]>::try_from(narrow(&histories, candidates, selection.target)) {
-        Ok([history]) => check_role(&histories, &history, selection).map(|()| history),
-        Err(candidates) => {
-            let schedule = selection.schedule.as_deref();
-            let open =
-                candidates.iter().flat_map(|history| histories.open_roles(history.id, schedule)).next();
-            let cause = format!(
-                "the store has data of {} clusters, and none is known to replace the others",
-                candidates.len()
-            );
-            Err(ambiguous(
-                selection.target,
-                &cause,
-                &candidates,
-                open.as_ref().map(|open| open.history.as_str()),
-            ))
+    let ids: Vec<_> = candidates.iter().map(|history| history.id).collect();
+    let chosen = match target {
+        // A cluster and its successor can have different data at one revision.
+        Target::Revision(_) if ids.len() > 1 => Err(ids),
+        _ => histories.succession().choose(&ids, selection.place.as_ref()),
+    };
+    match chosen {
+        Ok(id) => Ok(candidates.into_iter().find(|history| history.id == id).unwrap_or_default()),
+        Err(offered) => {
+            candidates.retain(|history| offered.contains(&history.id));
+            Err(ambiguous(&histories, target, &candidates))
         }
     }
 }
 
-/// Refuses to choose between an original and a history that may be its copy.
-fn check_role(histories: &Histories<'_>, chosen: &History<'_>, selection: &Selection) -> Result<()> {
-    let Selection { history: None, schedule, target, .. } = selection else { return Ok(()) };
-    if matches!(target, Target::Revision(_)) || !may_have(chosen, *target) {
-        return Ok(());
-    }
-    let part = |id: &str| histories.get(id)?.of_schedule(schedule.as_deref());
-    let open = histories.open_roles(chosen.id, schedule.as_deref()).into_iter();
-    let as_copy = open.filter_map(|role| Some((part(&role.original)?, role)));
-    // The original has the time, but a cluster that had branched off by then may have been production.
-    let forks = match target {
-        Target::Time(time) => histories.forked_before(chosen.id, *time),
-        _ => Vec::new(),
+/// Lists the candidates, and the declaration that would settle the choice.
+fn ambiguous(histories: &Histories<'_>, target: Target, candidates: &[History<'_>]) -> TransferError {
+    let ids: Vec<_> = candidates.iter().map(|history| history.id).collect();
+    let open = histories.succession().first_question(&ids).map(|open| histories.describe(open));
+    let (cause, advice) = match open.filter(|_| !matches!(target, Target::Revision(_))) {
+        Some(open) => (
+            open.cause(),
+            format!(
+                ". To settle it for later restores, run `kvorumctl backup declare {} --copy`, or that with --replace if \
+                 that history is production",
+                open.history
+            ),
+        ),
+        None => (
+            format!("the store has data of {} clusters, and none is known to replace the others", ids.len()),
+            String::new(),
+        ),
     };
-    let as_original = forks.into_iter().filter_map(|(child, _)| {
-        Some((part(child.id)?, OpenRole { history: child.id.to_owned(), original: chosen.id.to_owned() }))
-    });
-    let Some((other, role)) = as_copy.chain(as_original).next() else { return Ok(()) };
-    let cause =
-        format!("history {} may be a copy of history {} or its replacement", role.history, role.original);
-    Err(ambiguous(*target, &cause, &[chosen.clone(), other], Some(&role.history)))
-}
-
-/// Lists the candidates. `undeclared` is a history whose role would settle the choice.
-fn ambiguous(
-    target: Target,
-    cause: &str,
-    candidates: &[History<'_>],
-    undeclared: Option<&str>,
-) -> TransferError {
-    let advice = undeclared.map(|id| {
-        format!(". To settle it for later restores, run `kvorumctl backup declare {id} --copy`, or that with --replace")
-    });
     let error = Reason::AmbiguousHistory.error(format!(
-        "{target} is ambiguous, because {cause}. Select one with --history, or restore.history in a KvorumCluster: {}{}",
-        describe(candidates),
-        advice.unwrap_or_default()
+        "{target} is ambiguous, because {cause}. Select one with --history, or restore.history in a KvorumCluster: \
+         {}{advice}",
+        describe(candidates)
     ));
     let answers = listed(candidates).into_iter().map(|summary| format!("--history={}", summary.id));
     answers.fold(error, TransferError::answered_by)
 }
 
-/// Drops the declared copies of other candidates, and the histories that had been replaced at a time target.
-fn drop_superseded<'a>(
+/// Returns the histories that may have been production's at that time.
+fn at_time<'a>(
     histories: &Histories<'a>,
-    candidates: &mut Vec<History<'a>>,
-    target: Target,
-) -> Result<()> {
+    mut candidates: Vec<History<'a>>,
+    time: Timestamp,
+) -> Result<Vec<History<'a>>> {
+    let succession = histories.succession();
+    let target = Target::Time(time);
     let ids: Vec<_> = candidates.iter().map(|history| history.id).collect();
-    let is_copy = |history: &History<'_>| ids.iter().any(|other| histories.is_copy_of(history.id, other));
-    if !matches!(target, Target::Revision(_)) && !candidates.iter().all(is_copy) {
+    let is_copy = |history: &History<'_>| {
+        succession.is_last(history.id) && ids.iter().any(|other| succession.is_copy_of(history.id, other))
+    };
+    if !candidates.iter().all(is_copy) {
         candidates.retain(|history| !is_copy(history));
     }
-    let Target::Time(time) = target else { return Ok(()) };
-    let mut replaced = None;
-    candidates.retain(|old| {
-        let new =
-            histories.forked_before(old.id, time).into_iter().find(|(_, has_taken_over)| *has_taken_over);
-        let found = new.filter(|_| may_have(old, target)).map(|(new, _)| (old.id, new.id));
-        replaced = replaced.or(found);
-        found.is_none()
-    });
-    match replaced.filter(|_| !candidates.iter().any(|history| may_have(history, target))) {
-Some((old, new)) => Err(Reason::TargetOutsideWindow.error(format!(
-"{target} is archived only for history {old}, but history {new} may have replaced it by then. Restore a \
-             backup of the new cluster, or add --history={old} to get the old cluster's data"))),
-None => Ok(()),
-}
+    let had_forked = |id: &str| histories.get(id).is_some_and(|history| histories.fork_time(history) < time);
+    let successor = |old: &str| succession.ids().find(|new| succession.replaces(new, old) && had_forked(new));
+    let (covering, others): (Vec<_>, Vec<_>) =
+        candidates.into_iter().partition(|history| may_have(history, target));
+    let Some(old) = covering.first().map(|history| history.id) else { return Ok(newest(others)) };
+    let mut found: Vec<_> = covering.into_iter().filter(|history| successor(history.id).is_none()).collect();
+    if let Some(new) = successor(old).filter(|_| found.is_empty()) {
+        return Err(Reason::TargetOutsideWindow.error(format!(
+            "{target} is archived only for history {old}, but history {new} may have replaced it by then. Restore a \
+             backup of the new cluster, or add --history={old} to get the old cluster's data"
+        )));
+    }
+    // A cluster without a role may have been production although it stored nothing at that time, and so may its source.
+    let is_open_towards = |id: &str, source: &str| {
+        succession.question(id).is_some_and(|open| open.doubt == Doubt::Source && open.other == source)
+    };
+    let is_rival = |other: &History<'_>| {
+        found.iter().any(|own| {
+            (is_open_towards(own.id, other.id) && successor(other.id).is_none())
+                || (is_open_towards(other.id, own.id) && had_forked(other.id))
+        })
+    };
+    let rivals: Vec<_> = others.into_iter().filter(is_rival).collect();
+    found.extend(rivals);
+    Ok(found)
 }
 
-fn narrow<'a>(histories: &Histories<'a>, candidates: Vec<History<'a>>, target: Target) -> Vec<History<'a>> {
+/// Returns the histories that have written that revision.
+fn at_revision(candidates: Vec<History<'_>>, revision: i64) -> Vec<History<'_>> {
     let (qualified, others): (Vec<_>, Vec<_>) =
-        candidates.into_iter().partition(|history| may_have(history, target));
+        candidates.into_iter().partition(|history| may_have(history, Target::Revision(revision)));
     if qualified.is_empty() {
-        // The plan then fails with the windows of this history.
-        return Vec::from_iter(others.into_iter().max_by_key(|history| history.summary().time));
+        return newest(others);
     }
-    let Target::Revision(revision) = target else { return histories.newest_of(qualified) };
     // Up to the fork, a history has the revisions of its ancestor.
     let is_copy = |history: &&History<'_>| {
         let is_shared = |ancestor: &&Ancestor| {
@@ -152,6 +150,11 @@ fn narrow<'a>(histories: &Histories<'a>, candidates: Vec<History<'a>>, target: T
     };
     let originals: Vec<_> = qualified.iter().filter(|history| !is_copy(history)).cloned().collect();
     if originals.is_empty() { qualified } else { originals }
+}
+
+/// If no history has the target, the plan fails with the windows of this one.
+fn newest(histories: Vec<History<'_>>) -> Vec<History<'_>> {
+    Vec::from_iter(histories.into_iter().max_by_key(|history| history.summary().time))
 }
 
 /// `backup list` prints whole seconds, so the time of a history's first backup can be just before its extent.

@@ -32,13 +32,21 @@ impl Settings {
     ) -> Result<Self> {
         const DAMAGED: &str = "tenant limits are damaged in the backup's manifest, so the restored data would have \
                                none; restore another backup";
+        const GONE: &str = "tenant limits are only in the backup's rules object, which is gone, so the restored data \
+                            would have none; restore another backup";
         let Planned { store, catalog, plan, .. } = planned;
-        let table = Table::unpack(&plan.base, &store.keys.identities);
+        let withheld = planned.assess_withheld()?;
+        let mut access = Access::read(store, catalog, &plan.base, accepted, scratch, progress).await?;
+        let is_gone = access.tenants.is_none() && plan.base.has_rules && plan.base.tenant_limits.is_none();
+        let tenants = access
+            .tenants
+            .take()
+            .or_else(|| Some(Table::unpack(&plan.base, &store.keys.identities)?.tenants));
         Ok(Self {
-            withheld: planned.assess_withheld()?,
-            access: Access::read(store, catalog, &plan.base, accepted, scratch, progress).await?,
-            lost_limits: table.is_none().then_some(DAMAGED),
-            tenants: table.unwrap_or_default().tenants,
+            withheld,
+            access,
+            lost_limits: tenants.is_none().then_some(DAMAGED).or(is_gone.then_some(GONE)),
+            tenants: tenants.unwrap_or_default(),
         })
     }
 

@@ -148,6 +148,7 @@ impl Decision<'_> {
         may_have_target || chain.auth.last().copied() > self.history.newest_auth()
     }
 
+    /// The entries repeat a declaration, unless Kvorum 0.7 has changed it since.
     fn depends_on_role(&self, declared: &History<'_>) -> bool {
         if self.chooses_history() {
             return declared.predecessors().iter().any(|id| self.histories.get(id).is_some());

@@ -1,6 +1,6 @@
 //! Deletes a schedule's old backups, and the archive segments that only they need.
 //!
-//! `plan` decides for one history and those that it continues. Before anything is deleted, the backup that remains
+//! `plan` decides for one history and those that it has replaced. Before anything is deleted, the backup that remains
 //! must have been verified, and backups of Kvorum 0.2 must be shown to belong to the history. No object that
 //! could change the plan may be `withheld`.
 
@@ -23,7 +23,7 @@ use crate::catalog::{Catalog, infer};
 use crate::error::Result;
 use crate::format::layout::{self, ChainHeader, Manifest};
 use crate::format::role::Declaration;
-use crate::history::Histories;
+use crate::history::{Histories, enter};
 use crate::legacy::audit;
 use crate::progress::silent;
 use crate::scanner::check_backup;
@@ -99,6 +99,7 @@ pub async fn delete_history(
         delete(store, &catalog, &deletions).await?;
         let is_declared = catalog.roles.contains_key(id) || catalog.is_role_withheld(id);
         store.delete(is_declared.then(|| Declaration::path(id))).await?;
+        enter::enter_end(store, &catalog, id).await?;
     }
     Ok(Pruned { names: Vec::from_iter(deletions.names()), result: deletions.result, ..Default::default() })
 }
@@ -158,7 +159,7 @@ async fn mark_if_damaged(
 }
 
 async fn delete(store: &Store, catalog: &Catalog, deletions: &Deletions<'_>) -> Result<()> {
-    let Deletions { backups, segments, gaps, auth, chains, abandoned, .. } = deletions;
+    let Deletions { backups, segments, gaps, auth, rules, chains, abandoned, .. } = deletions;
     let persisted = infer::persist(store, catalog).await;
     let is_full = persisted.as_ref().is_err_and(|error| error.reason == Reason::StoreFull);
     if !is_full {
@@ -172,6 +173,7 @@ async fn delete(store: &Store, catalog: &Catalog, deletions: &Deletions<'_>) -> 
     }
     store.delete(gaps.iter().map(|(chain, gap)| layout::gap_path(chain, gap))).await?;
     store.delete(auth.iter().map(|(chain, version)| version.path(chain))).await?;
+    store.delete(rules.iter().map(|name| name.path())).await?;
     store.delete(chains.iter().map(|chain| ChainHeader::path(chain))).await?;
     store.delete(abandoned.iter().map(|&path| path.to_owned())).await?;
     if is_full { infer::persist(store, catalog).await } else { Ok(()) }

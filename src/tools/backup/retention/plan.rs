@@ -12,6 +12,7 @@ use crate::catalog::{Backup, Catalog, Chain, Span};
 use crate::error::Result;
 use crate::format::ancestry::Ancestry;
 use crate::format::layout::{self, AuthVersion, ChainHeader, Manifest, SegmentName};
+use crate::format::rules::RulesName;
 use crate::history::{ANCESTOR_SILENCE, Histories, History};
 
 /// A chain that was extended this recently may still be in use. It is twice the longest flush interval.
@@ -21,7 +22,7 @@ const ABANDONED_SNAPSHOT_AGE: Duration = Duration::from_hours(24);
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Scope<'a> {
-    /// Retention applies to this history, and to those that it continues once they have been silent for a month.
+    /// Retention applies to this history, and to those that it has replaced once they have been silent for a month.
     pub history: &'a str,
     /// The name of the backup that was just saved.
     pub saved: Option<&'a str>,
@@ -34,6 +35,7 @@ pub(crate) struct Deletions<'a> {
     pub segments: Vec<(&'a str, SegmentName)>,
     pub gaps: Vec<(&'a str, Gap)>,
     pub auth: Vec<(&'a str, AuthVersion)>,
+    pub rules: Vec<&'a RulesName>,
     pub chains: Vec<&'a str>,
     /// The paths of objects that nothing refers to.
     pub abandoned: Vec<&'a str>,
@@ -42,7 +44,7 @@ pub(crate) struct Deletions<'a> {
     pub result: PruneResult,
 }
 
-/// Returns the selected history, or else the one that the schedule wrote last by both its clock and the store's.
+/// Returns the selected history, or else the one that the schedule wrote last by the store's clock.
 pub(super) fn current_history(catalog: &Catalog, schedule: &str, selected: Option<&str>) -> Result<String> {
     let histories = Histories::of(catalog);
     let own: Vec<_> = histories.iter().filter_map(|history| history.of_schedule(Some(schedule))).collect();
@@ -52,20 +54,10 @@ pub(super) fn current_history(catalog: &Catalog, schedule: &str, selected: Optio
         let found = own.iter().find(|history| history.id == id);
         return found.map(|_| id.to_owned()).ok_or_else(|| Reason::BackupNotFound.error(message));
     }
-    let mut candidates = histories.newest_of(own);
-    let times = |history: &History<'_>| {
-        let last = history.backups.last();
-        last.map_or((Timestamp::MIN, Timestamp::MIN), |backup| (backup.info().time, backup.modified))
-    };
-    candidates.sort_by_key(times);
-    let Some(last) = candidates.pop() else { return Ok(String::new()) };
-    if candidates.iter().any(|other| times(other).1 > times(&last).1) {
-        return Err(Reason::AmbiguousHistory.error(format!(
-            "schedule {schedule} has unrelated histories, and the clocks do not show which is current; select one \
-             with --history"
-        )));
-    }
-    Ok(last.id.to_owned())
+    let succession = histories.succession();
+    let remains = |old: &&History<'_>| !own.iter().any(|new| succession.replaces(new.id, old.id));
+    let times = |history: &&History<'_>| history.backups.last().map(|last| (last.modified, last.info().time));
+    Ok(own.iter().filter(remains).max_by_key(times).map(|last| last.id.to_owned()).unwrap_or_default())
 }
 
 pub(crate) fn plan<'a>(
@@ -76,6 +68,9 @@ pub(crate) fn plan<'a>(
 ) -> Deletions<'a> {
     let (histories, schedule) = (Histories::of(catalog), retention.schedule.as_str());
     let mut deletions = Deletions::default();
+    if scope.saved.is_some() && was_replaced_recently(&histories, scope.history, now) {
+        return deletions.count(catalog.backups.iter().filter(|backup| backup.belongs_to(schedule)).count());
+    }
     let continued = ended_ancestors(&histories, scope.history, now);
     for history in
         histories.iter().filter(|history| history.id == scope.history || continued.contains(history.id))
@@ -85,6 +80,9 @@ pub(crate) fn plan<'a>(
         if history.id == scope.history {
             deletions.result.oldest_kept = kept.iter().map(|backup| backup.info().time).min();
         }
+    }
+    for id in continued.iter().copied().chain([scope.history]) {
+        deletions.trim_rules(catalog, id, schedule);
     }
     let own = || catalog.backups.iter().filter(|backup| backup.belongs_to(schedule));
     if own().any(Backup::is_good) {
@@ -96,20 +94,24 @@ pub(crate) fn plan<'a>(
     deletions.count(own().count())
 }
 
+/// The backups from before a failover are production's, so those of a returned cluster must not displace them.
+fn was_replaced_recently(histories: &Histories<'_>, id: &str, now: Timestamp) -> bool {
+    let successors = histories.iter().filter(|new| histories.succession().replaces(new.id, id));
+    successors
+        .map(|new| new.extent().start_time)
+        .min()
+        .is_some_and(|start| start > before(now, ANCESTOR_SILENCE))
+}
+
 /// Returns the histories that `id` is known to replace, and to which nothing has been added for a long time.
-fn ended_ancestors<'a>(histories: &Histories<'a>, id: &str, now: Timestamp) -> BTreeSet<&'a str> {
+fn ended_ancestors<'a>(histories: &'a Histories<'_>, id: &str, now: Timestamp) -> BTreeSet<&'a str> {
     let births = histories.get(id).map(|history| age::birth_times(&history.backups, now)).unwrap_or_default();
     let limit = age::cutoff(&births, ANCESTOR_SILENCE, now);
     let has_ended = |history: &History<'_>| {
         history.extent().end_time < limit && history.backups.iter().all(|backup| backup.modified < limit)
     };
-    let mut continued = histories.continued_by(id);
-    let last = histories.get(id).and_then(|history| history.backups.last());
-    let may_be_clone = last.is_some_and(|backup| backup.manifest.away_at.is_some());
-    let originals = histories.possible_originals(id);
-    continued
-        .retain(|id| !may_be_clone && !originals.contains(id) && histories.get(id).is_some_and(has_ended));
-    continued
+    let replaced = histories.succession().prunable(id).into_iter();
+    replaced.filter(|id| histories.get(id).is_some_and(has_ended)).collect()
 }
 
 /// Returns `None` if the ID is neither a history's nor that of a chain without one.
@@ -121,6 +123,7 @@ pub(super) fn whole_history<'a>(catalog: &'a Catalog, id: &str) -> Option<Deleti
     for chain in catalog.chains.iter().filter(|chain| chain.header.history == id).chain(orphans) {
         deletions.delete_chain(chain);
     }
+    deletions.rules.extend(catalog.rules_of(id).map(|(name, _)| name));
     (!deletions.backups.is_empty() || !deletions.chains.is_empty())
         .then(|| deletions.count(catalog.backups.len()))
 }
@@ -234,6 +237,18 @@ impl<'a> Deletions<'a> {
             self.survivors.push(&last.manifest);
         }
         kept
+    }
+
+    /// Deletes the rules objects that are older than every backup that the schedule keeps. The newest always stays.
+    fn trim_rules(&mut self, catalog: &'a Catalog, id: &str, schedule: &str) {
+        let own = catalog
+            .backups
+            .iter()
+            .filter(|backup| backup.info().history == id && backup.belongs_to(schedule));
+        let kept = own.filter(|backup| !self.backups.contains(&&backup.manifest));
+        let oldest = kept.map(|backup| backup.modified).min();
+        let expired = catalog.rules_of(id).rev().skip(1).filter(|(_, modified)| Some(**modified) < oldest);
+        self.rules.extend(expired.map(|(name, _)| name));
     }
 
     /// Deletes the segments before the oldest base. The segment with the base's own revision stays, because it shows

@@ -6,7 +6,6 @@ use kvorum_core::transfer::Risk;
 
 use super::age::before;
 use super::plan::ACTIVE_CHAIN_AGE;
-use crate::format::role::Role;
 use crate::history::{ANCESTOR_SILENCE, Histories, History};
 
 /// The interval of a schedule that has only one backup.
@@ -16,10 +15,13 @@ const DEFAULT_INTERVAL: SignedDuration = SignedDuration::from_hours(24);
 pub(super) fn find_risks(histories: &Histories<'_>, id: &str, now: Timestamp) -> Vec<(Risk, String)> {
     let Some(history) = histories.get(id) else { return Vec::new() };
     let mut risks = Vec::new();
-    let mut others = histories.iter().filter(|other| other.id != id && !histories.is_copy_of(other.id, id));
+    let has_data = |other: &History<'_>| other.summary().revision > 1 || history.summary().revision <= 1;
+    let mut others = histories.iter().filter(|other| {
+        other.id != id && !histories.succession().is_copy_of(other.id, id) && has_data(other)
+    });
     if !others.any(|other| other.backups.iter().any(|backup| backup.is_good())) {
         let cause = format!(
-            "history {id} was not deleted, because the store would have no backup left, or only those of its \
+            "history {id} was not deleted, because the store would have no backup left, or only empty ones or those of its \
              copies; save a backup of another cluster first"
         );
         risks.push((Risk::OnlyHistory, cause));
@@ -29,6 +31,11 @@ pub(super) fn find_risks(histories: &Histories<'_>, id: &str, now: Timestamp) ->
             "history {id} was last written at {:.0}, so its cluster may still be running; check the ID with \
              `kvorumctl backup list`",
             history.extent().end_time
+        );
+        risks.push((Risk::ActiveHistory, cause));
+    } else if is_current(histories, history) {
+        let cause = format!(
+            "history {id} is the one that a restore would take; check the ID with `kvorumctl backup list`"
         );
         risks.push((Risk::ActiveHistory, cause));
     }
@@ -53,12 +60,20 @@ fn expects_another(mut times: Vec<Timestamp>, now: Timestamp) -> bool {
         && *last > before(now, ANCESTOR_SILENCE)
 }
 
-/// Returns whether the history has been silent since its declared replacement began.
+/// Returns whether the history has been silent since its successor began.
 fn is_replaced(histories: &Histories<'_>, history: &History<'_>) -> bool {
-    histories.successors_of(history.id).into_iter().any(|successor| {
-        histories.role_towards(successor, history.id) == Some(Role::Replacement)
+    histories.iter().any(|successor| {
+        histories.succession().has_ended(history.id, successor.id)
             && history.extent().end_time <= successor.extent().start_time
     })
+}
+
+/// Returns whether a restore would take it, from the whole store or from one of its schedules.
+fn is_current(histories: &Histories<'_>, history: &History<'_>) -> bool {
+    let succession = histories.succession();
+    let mut selections = succession.schedule_selections(history.id).chain([succession.ids().collect()]);
+    succession.is_last(history.id)
+        && selections.any(|selection| succession.choose(&selection, None) == Ok(history.id))
 }
 
 #[cfg(test)]

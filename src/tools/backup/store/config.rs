@@ -1,6 +1,7 @@
 //! Opens a store from flags and the providers' standard environment variables.
 
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::str::FromStr;
 use std::sync::Arc;
@@ -18,8 +19,10 @@ use object_store::prefix::PrefixStore;
 use object_store::{BackoffConfig, ClientOptions, ObjectStore, RetryConfig};
 
 use super::backend::{Backend, Quirks};
+use super::directory::DIRECTORIES;
 use super::error::{describe, is_out_of_space};
 use super::http::Connector;
+use super::mount::{self, Root};
 use super::staged::create_directory;
 use super::{Store, retry};
 use crate::encryption::Keys;
@@ -49,10 +52,20 @@ pub struct StoreConfig {
 impl StoreConfig {
     /// Like [`Self::open`], but first creates a missing directory. Buckets are never created.
     pub fn create(&self) -> Result<Store> {
+        let mut is_new = false;
         if self.url.provider == Provider::File && self.validate().is_ok() {
-            create_directory(&self.directory(), None).map_err(|error| {
+            let directory = self.directory();
+            let create = move || {
+                // A mount point without its share is an empty directory.
+                let is_new = !DIRECTORIES.iter().any(|name| directory.join(name).is_dir());
+                create_directory("/".as_ref(), &directory, None).map(|()| is_new)
+            };
+            is_new = mount::wait_for(self.timeout, create).map_err(|error| {
                 let (reason, advice) = match is_out_of_space(&error) {
                     true => (Reason::StoreFull, "free some space"),
+                    false if error.kind() == ErrorKind::TimedOut => {
+                        (Reason::StoreUnavailable, "check its mount")
+                    }
                     false => (
                         Reason::StoreUnavailable,
                         "correct the URL, or create the directory and give it to this user",
@@ -61,18 +74,14 @@ impl StoreConfig {
                 reason.error(format!("cannot create {}: {error}; {advice}", self.url))
             })?;
         }
-        self.open()
+        Ok(Store { is_new, ..self.open()? })
     }
 
     /// Checks the settings. Sends no request.
     pub fn open(&self) -> Result<Store> {
         self.validate().map_err(|problem| Reason::InvalidArgument.error(problem))?;
         self.check_credentials()?;
-        if self.url.provider == Provider::File && !self.directory().is_dir() {
-            return Err(
-                Reason::StoreNotFound.error(format!("{} is not a directory; correct the URL", self.url))
-            );
-        }
+        let root = (self.url.provider == Provider::File).then(|| self.open_root()).transpose()?;
         let is_secret =
             |name: &str| ["_KEY", "_SECRET", "_TOKEN", "_BASE64"].iter().any(|end| name.ends_with(end));
         let secrets: Vec<_> =
@@ -87,17 +96,26 @@ impl StoreConfig {
                     describe(&error, &secrets)
                 ))
             })?;
-        let root = (self.url.provider == Provider::File).then(|| self.directory());
         let (url, keys) = (self.url.clone(), self.keys.clone());
         Ok(Store {
             url,
             keys,
             backend,
             root,
+            is_new: false,
             lists_in_order: self.lists_in_order(),
             uses_workload_identity: self.workload_identity,
             secrets,
         })
+    }
+
+    fn open_root(&self) -> Result<Root> {
+        let url = &self.url;
+        Root::open(self.directory(), self.timeout)
+            .map_err(|error| {
+                Reason::StoreUnavailable.error(format!("cannot open {url}: {error}; check its mount"))
+            })?
+            .ok_or_else(|| Reason::StoreNotFound.error(format!("{url} is not a directory; correct the URL")))
     }
 
     fn directory(&self) -> PathBuf {
@@ -201,11 +219,15 @@ impl StoreConfig {
         }
     }
 
-    fn is_amazon(&self) -> bool {
+    /// Returns the endpoint of the flag, or else that of AWS's variables.
+    fn effective_endpoint(&self) -> Option<&str> {
         let variables = ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"];
-        let endpoint =
-            self.endpoint.as_deref().or_else(|| variables.iter().find_map(|name| self.variable(name)));
-        self.url.provider == Provider::S3 && endpoint.is_none_or(|url| host(url).ends_with(".amazonaws.com"))
+        self.endpoint.as_deref().or_else(|| variables.iter().find_map(|name| self.variable(name)))
+    }
+
+    fn is_amazon(&self) -> bool {
+        self.url.provider == Provider::S3
+            && self.effective_endpoint().is_none_or(|url| host(url).ends_with(".amazonaws.com"))
     }
 
     /// Amazon guarantees the order, except in directory buckets. A compatible service might not.
@@ -224,7 +246,7 @@ impl StoreConfig {
         http: &Connector,
         quirks: Quirks,
     ) -> object_store::Result<Arc<dyn ObjectStore>> {
-        let is_plain = self.endpoint.as_ref().is_some_and(|url| url.starts_with("http://"));
+        let is_plain = self.effective_endpoint().is_some_and(|url| url.starts_with("http://"));
         let (options, http) = (ClientOptions::new().with_allow_http(is_plain), http.clone());
         // `http` repeats failed requests. This covers errors that S3 reports in the body of a 200.
         let backoff = BackoffConfig { max_backoff: retry::DELAY_MAX, ..Default::default() };
@@ -261,7 +283,7 @@ impl StoreConfig {
         if quirks.checksums {
             builder = builder.with_checksum_algorithm(Checksum::SHA256);
         }
-        let mut endpoint = self.endpoint.clone();
+        let mut endpoint = self.effective_endpoint().map(str::to_owned);
         if self.virtual_hosted {
             builder = builder.with_config(AmazonS3ConfigKey::VirtualHostedStyleRequest, "true");
             endpoint = endpoint.map(|url| virtual_hosted_endpoint(&url, &self.url.bucket));

@@ -7,36 +7,33 @@ use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::time::Duration;
 
-use futures::{Stream, TryStreamExt, stream};
+use futures::{Stream, TryStreamExt, future};
 use jiff::Timestamp;
-use kvorum_transfer::load::blocking;
 use object_store::Error;
 use walkdir::{DirEntry, WalkDir};
 
 use super::Object;
+use super::mount::Root;
+use crate::format::entry::SUCCESSION;
 use crate::format::layout::{ARCHIVE, BACKUPS, HISTORIES};
+use crate::format::rules::RULES;
 
-const LIST_BATCH: usize = 4096;
+/// The directories that Kvorum writes to. Others may belong to another store or program.
+pub(super) const DIRECTORIES: [&str; 5] = [BACKUPS, ARCHIVE, HISTORIES, RULES, SUCCESSION];
 
 pub(super) fn local_error(error: io::Error) -> Error {
     Error::Generic { store: "file", source: error.into() }
 }
 
 /// Lists the files below `root/directory`. A segment costs no system call of its own.
-pub(super) fn list(root: &Path, directory: &'static str) -> impl Stream<Item = io::Result<Object>> + use<> {
-    let start = root.join(directory);
+pub(super) fn list(root: &Root, directory: &'static str) -> impl Stream<Item = io::Result<Object>> + use<> {
+    let start = root.path.join(directory);
     let entries = WalkDir::new(&start).min_depth(1).follow_links(true).into_iter();
-    let objects = entries.filter_map(move |entry| {
+    let objects = entries.map(move |entry| {
         let object = entry.map_err(io::Error::from).and_then(|entry| describe(&start, directory, &entry));
-        unless_missing(object).map(Option::flatten).transpose()
+        unless_missing(object).map(Option::flatten)
     });
-    let batches = stream::try_unfold(objects, |mut objects| {
-        blocking(move || {
-            let batch: Vec<_> = objects.by_ref().take(LIST_BATCH).collect();
-            io::Result::Ok((!batch.is_empty()).then(|| (stream::iter(batch), objects)))
-        })
-    });
-    batches.try_flatten()
+    root.iterate(objects).try_filter_map(future::ok)
 }
 
 /// Returns `None` if the entry is not an object.
@@ -69,9 +66,15 @@ pub(super) fn unless_missing<T>(result: io::Result<T>) -> io::Result<Option<T>> 
     }
 }
 
-/// Removes the staging files and empty directories that have not changed for `older_than`.
-pub(super) fn remove_stale_uploads(root: &Path, older_than: Duration) -> io::Result<()> {
-    let remove_if_stale = |entry: DirEntry| {
+/// Removes the staging files and empty directories that have not changed for `older_than`, one entry for each item.
+pub(super) fn remove_stale_uploads(
+    root: &Path,
+    older_than: Duration,
+) -> impl Iterator<Item = io::Result<()>> + use<> {
+    let walks =
+        DIRECTORIES.map(|directory| WalkDir::new(root.join(directory)).min_depth(1).contents_first(true));
+    let root = root.to_owned();
+    let remove_if_stale = move |entry: DirEntry| {
         let is_directory = entry.file_type().is_dir();
         if !is_directory && entry.file_name().to_str().and_then(staged_name).is_none() {
             return Ok(());
@@ -83,16 +86,13 @@ pub(super) fn remove_stale_uploads(root: &Path, older_than: Duration) -> io::Res
                 let _ = fs::remove_dir(entry.path());
             } else {
                 fs::remove_file(entry.path())?;
-                remove_empty_parents(root, entry.path());
+                remove_empty_parents(&root, entry.path());
             }
         }
         io::Result::Ok(())
     };
-    // Other directories may belong to another store or program.
-    let walk = |directory| WalkDir::new(root.join(directory)).min_depth(1).contents_first(true);
-    let mut entries = [BACKUPS, ARCHIVE, HISTORIES].into_iter().flat_map(walk);
-    entries
-        .try_for_each(|entry| unless_missing(entry.map_err(Into::into).and_then(remove_if_stale)).map(drop))
+    let entries = walks.into_iter().flatten();
+    entries.map(move |entry| unless_missing(entry.map_err(Into::into).and_then(&remove_if_stale)).map(drop))
 }
 
 pub(super) fn remove_empty_parents(root: &Path, file: &Path) {
@@ -127,7 +127,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_listing_has_every_object_and_no_staging_file() {
-        let segments: Vec<_> = (0..=LIST_BATCH).map(|index| format!("archive/c/{index:05}.zst")).collect();
+        let segments: Vec<_> =
+            (0..=crate::store::mount::BATCH).map(|index| format!("archive/c/{index:05}.zst")).collect();
         let mut files =
             vec!["archive/c/chain.json", "archive/c/9.zst#1", "backups/a/b#12", "backups/a/b#.zst"];
         files.extend(segments.iter().map(String::as_str));
@@ -195,17 +196,57 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn new_files_belong_to_the_owner_of_the_store() {
-        let (root, store) = store_with(&[]);
-        // Only root can give the store away. Any other user stays its owner.
-        if rustix::process::geteuid().is_root() {
-            std::os::unix::fs::chown(root.path(), Some(65534), None).unwrap();
+    async fn new_files_belong_to_the_owner_of_the_store_only_if_it_has_written_there() {
+        for has_written in [true, false] {
+            let (root, store) = store_with(&["histories/a.json"]);
+            // Only root can give the store away. Any other user stays its owner.
+            let own = rustix::process::geteuid();
+            for path in
+                ["", "histories"].into_iter().take(if has_written { 2 } else { 1 }).filter(|_| own.is_root())
+            {
+                std::os::unix::fs::chown(root.path().join(path), Some(65534), None).unwrap();
+            }
+            store.put("archive/c/1.zst", "data".into()).await.unwrap();
+            store.put_if_absent("backups/a/manifest.json", "data".into()).await.unwrap();
+            store.start_upload("backups/a/b").await.unwrap().complete().await.unwrap();
+            let owner = |path: &str| fs::metadata(root.path().join(path)).unwrap().uid();
+            let expected = if has_written { owner("") } else { own.as_raw() };
+            assert_eq!(Vec::from_iter(tree(&root).iter().take(7).map(|path| owner(path))), [expected; 7]);
         }
+    }
+
+    #[tokio::test]
+    async fn a_store_that_is_gone_is_neither_empty_nor_created_again() {
+        let (root, store) = store_with(&["backups/a/b"]);
+        fs::remove_dir_all(&root).unwrap();
+        let errors = [
+            store.put("archive/c/1.zst", "data".into()).await.unwrap_err(),
+            store.start_upload("backups/a/c").await.unwrap_err(),
+            store.get("backups/a/b").await.unwrap_err(),
+            store.list(BACKUPS).try_collect::<Vec<_>>().await.map(drop).unwrap_err(),
+        ];
+        for error in errors {
+            assert!(error.reason.is_transient() && error.message.contains("no longer mounted"), "{error}");
+        }
+        assert!(!root.path().exists());
+        fs::create_dir(&root).unwrap();
         store.put("archive/c/1.zst", "data".into()).await.unwrap();
-        store.put_if_absent("backups/a/manifest.json", "data".into()).await.unwrap();
-        store.start_upload("backups/a/b").await.unwrap().complete().await.unwrap();
-        let owner = |path: &str| fs::metadata(root.path().join(path)).unwrap().uid();
-        assert_eq!(Vec::from_iter(tree(&root).iter().map(|path| owner(path))), [owner(""); 7]);
+    }
+
+    /// Opening a FIFO blocks until it has a writer, as a call to a silent share does.
+    #[tokio::test]
+    async fn a_file_that_never_answers_fails_after_the_timeout() {
+        let (root, store) =
+            crate::store::tests::store_with_timeout(&["backups/a/b"], Duration::from_millis(200));
+        let path = root.path().join("backups/a/fifo");
+        assert!(std::process::Command::new("mkfifo").arg(&path).status().unwrap().success());
+        let error = store.get("backups/a/fifo").await.unwrap_err();
+        assert!(
+            error.reason.is_transient() && error.message.contains("has not answered for 200ms"),
+            "{error}"
+        );
+        // This releases the abandoned thread.
+        fs::File::options().write(true).open(path).unwrap();
     }
 
     /// A directory that can be written but not read cannot be opened for a sync.
@@ -221,8 +262,11 @@ mod tests {
             sets.effective = rustix::thread::CapabilitySet::empty();
             rustix::thread::set_capabilities(None, sets).unwrap();
         };
-        let runtime =
-            tokio::runtime::Builder::new_current_thread().on_thread_start(obey_modes).build().unwrap();
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_time()
+            .on_thread_start(obey_modes)
+            .build()
+            .unwrap();
         let put = || runtime.block_on(store.put_if_absent("backups/a/manifest.json", "data".into()));
         set_mode(0o300).unwrap();
         let failed = put();

@@ -7,27 +7,30 @@ mod download;
 mod error;
 mod http;
 mod listing;
+mod mount;
 mod retry;
 mod staged;
 mod upload;
 
-use std::path::PathBuf;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::stream::BoxStream;
 use futures::{Stream, StreamExt, TryStreamExt, stream};
 use jiff::Timestamp;
 use kvorum_core::transfer::{FailureReason as Reason, Provider, StoreUrl, TransferError};
-use kvorum_transfer::load::blocking;
 use object_store::path::Path;
 use object_store::{Error, MultipartUpload, ObjectStoreExt, PutMode};
 
 use backend::Backend;
 pub use config::StoreConfig;
 use directory::local_error;
+use mount::Root;
 
 use crate::encryption::Keys;
 use crate::error::Result;
+
+type Items<T> = BoxStream<'static, Result<T, Error>>;
 
 pub struct Store {
     pub(crate) url: StoreUrl,
@@ -35,7 +38,9 @@ pub struct Store {
     pub(crate) keys: Keys,
     backend: Backend,
     /// The location of a directory store.
-    root: Option<PathBuf>,
+    root: Option<Root>,
+    /// This command has created the directory.
+    is_new: bool,
     lists_in_order: bool,
     uses_workload_identity: bool,
     /// Some services repeat a request's headers in their errors.
@@ -57,6 +62,29 @@ impl From<object_store::ObjectMeta> for Object {
 }
 
 impl Store {
+    /// Returns what to tell the user if the store's directory was missing or held no backups. Its share may only be unmounted.
+    pub fn describe_creation(&self) -> Option<String> {
+        self.is_new.then(|| {
+            format!("created the new store {}; if it should exist, check the URL and its mount", self.url)
+        })
+    }
+
+    /// Limits a call of the library's file store. A bucket's client has its own timeouts.
+    async fn limit<T>(&self, call: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+        let Some(root) = &self.root else { return call.await };
+        match mount::limit(root.timeout, call).await.map_err(local_error)? {
+            Err(missing @ Error::NotFound { .. }) => {
+                root.run(Root::check).await.map_err(local_error).and(Err(missing))
+            }
+            result => result,
+        }
+    }
+
+    fn limit_each<T: Send + 'static>(&self, items: Items<T>) -> Items<T> {
+        let Some(root) = &self.root else { return items };
+        mount::limit_each(root.timeout, items).map(|item| item.map_err(local_error)?).boxed()
+    }
+
     /// Lists the objects below a directory, in any order.
     pub(crate) fn list(&self, directory: &'static str) -> impl Stream<Item = Result<Object>> {
         let objects = match &self.root {
@@ -83,7 +111,7 @@ impl Store {
             let (_, chunks) = download::open(objects, path).await?;
             Ok(chunks.try_collect::<Vec<_>>().await?.concat().into())
         };
-        match read.await.map_err(|error| self.error("read", path, &error)) {
+        match self.limit(read).await.map_err(|error| self.error("read", path, &error)) {
             Err(error) if error.reason == Reason::BackupNotFound => Ok(None),
             result => result.map(Some),
         }
@@ -92,8 +120,9 @@ impl Store {
     /// Returns a large object with its contents.
     pub(crate) async fn stream(&self, path: &str) -> Result<(Object, impl Stream<Item = Result<Bytes>>)> {
         let failed = move |error| self.error("read", path, &error);
-        let (meta, chunks) = download::open(self.backend.objects(), path).await.map_err(failed)?;
-        Ok((meta.into(), chunks.map_err(failed)))
+        let (meta, chunks) =
+            self.limit(download::open(self.backend.objects(), path)).await.map_err(failed)?;
+        Ok((meta.into(), self.limit_each(chunks).map_err(failed)))
     }
 
     /// Writes an object atomically and durably.
@@ -148,9 +177,9 @@ impl Store {
 
     async fn write(&self, path: &str, bytes: Bytes, mode: PutMode) -> Result<(), Error> {
         let location = Path::from(path);
-        if let Some(root) = self.root.clone() {
-            let put = move || staged::put(&root, &root.join(location.as_ref()), &bytes, &mode);
-            return blocking(put).await.map_err(local_error);
+        if let Some(root) = &self.root {
+            let put = move |root: &Root| staged::put(root, &root.path.join(location.as_ref()), &bytes, &mode);
+            return root.run(put).await.map_err(local_error);
         }
         loop {
             let (may_add_checksums, objects) = (self.may_add_checksums(), self.backend.objects());
@@ -169,9 +198,9 @@ impl Store {
     }
 
     async fn open_upload(&self, path: Path) -> Result<Box<dyn MultipartUpload>, Error> {
-        if let Some(root) = self.root.clone() {
-            let start = move || staged::Upload::start(&root, &root.join(path.as_ref()));
-            return Ok(Box::new(blocking(start).await.map_err(local_error)?));
+        if let Some(root) = &self.root {
+            let start = move |root: &Root| staged::Upload::start(root, &root.path.join(path.as_ref()));
+            return Ok(Box::new(root.run(start).await.map_err(local_error)?));
         }
         if self.may_add_checksums() {
             match upload::probe(&*self.backend.objects(), &path).await {
@@ -207,7 +236,7 @@ impl Store {
                 result => return result,
             }
         }
-        let mut results = delete(paths);
+        let mut results = self.limit_each(delete(paths));
         while let Some(result) = results.next().await {
             match result {
                 Ok(_) | Err(Error::NotFound { .. }) => {}
@@ -220,8 +249,9 @@ impl Store {
     /// Removes what killed uploads left in a directory store, if it has not changed for `older_than`. A bucket needs
     /// a lifecycle rule instead.
     pub(crate) async fn remove_stale_uploads(&self, older_than: Duration) -> Result<()> {
-        let Some(root) = self.root.clone() else { return Ok(()) };
-        let result = blocking(move || directory::remove_stale_uploads(&root, older_than)).await;
+        let Some(root) = &self.root else { return Ok(()) };
+        let result =
+            root.iterate(directory::remove_stale_uploads(&root.path, older_than)).try_collect().await;
         result.map_err(|error| self.error("delete", "unfinished uploads", &local_error(error)))
     }
 
@@ -234,6 +264,9 @@ impl Store {
             Reason::StoreAccessDenied if self.root.is_some() => {
                 "run this as the owner of the store, or give all its files to this user with `chown -R`"
             }
+            Reason::StoreUnavailable if self.root.is_some() => {
+                "check the directory, and that its share is mounted and answers"
+            }
             _ => advice,
         };
         let cause = error::describe(error, &self.secrets);
@@ -244,6 +277,7 @@ impl Store {
 #[cfg(test)]
 pub(crate) mod tests {
     use std::fs;
+    use std::time::Duration;
 
     use tempfile::TempDir;
 
@@ -251,13 +285,17 @@ pub(crate) mod tests {
     use super::config::tests::config;
 
     pub(crate) fn store_with(files: &[&str]) -> (TempDir, Store) {
+        store_with_timeout(files, Duration::from_mins(5))
+    }
+
+    pub(super) fn store_with_timeout(files: &[&str], timeout: Duration) -> (TempDir, Store) {
         let root = TempDir::new().unwrap();
         for file in files.iter().map(|file| root.path().join(file)) {
             fs::create_dir_all(file.parent().unwrap()).unwrap();
             fs::write(file, "data").unwrap();
         }
         let mut config = config(&format!("file://{}", root.path().display()), &[]);
-        config.endpoint = None;
+        (config.endpoint, config.timeout) = (None, timeout);
         (root, config.open().unwrap())
     }
 }

@@ -4,21 +4,27 @@
 //! set a mode. The group's access is left to the umask or a default ACL, because the writers and readers of a volume
 //! may be different users of one group. Existing files and directories keep their modes.
 //!
-//! What root creates in another user's store belongs to that user. Otherwise one backup with `sudo` would lock the
-//! store's own archiver and retention out.
+//! What root creates in another user's store belongs to that user, if it is `kvorum` or has written to the store. Otherwise
+//! one backup with `sudo` would lock the store's own archiver and retention out. Any other owner must not get the keys.
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt, fchown};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use kvorum_transfer::load::blocking;
 use object_store::{Error, MultipartUpload, PutMode, PutPayload, PutResult, UploadPart};
 use rustix::fs::{Mode, OFlags};
 
-use super::directory::{local_error, remove_empty_parents, unless_missing};
+use super::directory::{DIRECTORIES, local_error, remove_empty_parents, unless_missing};
+use super::mount::{self, Root};
 
+/// The user of the packaged units.
+const PACKAGE_USER: &str = "kvorum";
+/// A mounted bucket may upload the whole file when it is closed, and shows no progress meanwhile.
+const PUBLISH_BYTES_PER_SECOND_MIN: u64 = 1 << 20;
 const FILE_MODE: u32 = 0o660;
 const DIRECTORY_MODE: u32 = 0o770;
 /// Another process may remove an empty directory before the staging file is in it.
@@ -26,11 +32,14 @@ const DIRECTORY_ATTEMPTS_MAX: u32 = 8;
 /// Linux's magic numbers of ext4, XFS, Btrfs, ZFS and overlayfs. Their type differs between platforms.
 const LOCAL_FILE_SYSTEMS: [i128; 5] = [0xef53, 0x5846_5342, 0x9123_683e, 0x2fc1_2fc1, 0x794c_7630];
 
-/// Creates a directory and its parents durably, unless it exists. `owner` gets those that are new.
-pub(super) fn create_directory(path: &Path, owner: Option<u32>) -> io::Result<()> {
-    let Some(parent) = path.parent().filter(|_| !path.is_dir()) else { return Ok(()) };
-    create_directory(parent, owner)?;
-    DirBuilder::new().recursive(true).mode(DIRECTORY_MODE).create(path)?;
+/// Creates a directory and its parents below `top` durably, unless it exists. `owner` gets those that are new.
+pub(super) fn create_directory(top: &Path, path: &Path, owner: Option<u32>) -> io::Result<()> {
+    let Some(parent) = path.parent().filter(|_| path != top && !path.is_dir()) else { return Ok(()) };
+    create_directory(top, parent, owner)?;
+    match DirBuilder::new().mode(DIRECTORY_MODE).create(path) {
+        Err(_) if path.is_dir() => {}
+        created => created?,
+    }
     if owner.is_some() {
         let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         give_to(&rustix::fs::open(path, flags, Mode::empty())?.into(), owner);
@@ -38,12 +47,24 @@ pub(super) fn create_directory(path: &Path, owner: Option<u32>) -> io::Result<()
     sync_parent(path)
 }
 
-/// Returns the owner of the store, if this process is root and the owner is not.
+/// Returns the owner of the store, if this process is root and that other user is known to work with the backups.
 fn other_owner(root: &Path) -> Option<u32> {
     if !rustix::process::geteuid().is_root() {
         return None;
     }
-    fs::metadata(root).ok().map(|store| store.uid()).filter(|owner| *owner != 0)
+    let owner_of = |path: &Path| fs::metadata(path).ok().map(|found| found.uid());
+    let owner = owner_of(root).filter(|owner| *owner != 0)?;
+    let has_written = DIRECTORIES.iter().any(|directory| owner_of(&root.join(directory)) == Some(owner));
+    (has_written || is_package_user(owner)).then_some(owner)
+}
+
+/// The packages add their user to /etc/passwd. `getpwnam` would load NSS modules, which crashes a static program.
+fn is_package_user(uid: u32) -> bool {
+    let Ok(users) = kvorum_core::text::read("/etc/passwd".as_ref(), 64 << 20) else { return false };
+    users.lossy().lines().any(|line| {
+        let mut fields = line.split(':');
+        fields.next() == Some(PACKAGE_USER) && fields.nth(1) == Some(&uid.to_string())
+    })
 }
 
 /// A mounted bucket or an NFS export may refuse the change, and then decides the owner by itself.
@@ -58,7 +79,7 @@ fn sync_parent(path: &Path) -> io::Result<()> {
 }
 
 /// Writes a whole object. [`PutMode::Create`] fails if it exists. It blocks.
-pub(super) fn put(root: &Path, object: &Path, bytes: &[u8], mode: &PutMode) -> io::Result<()> {
+pub(super) fn put(root: &Root, object: &Path, bytes: &[u8], mode: &PutMode) -> io::Result<()> {
     let (staged, file) = Staged::create(root, object)?;
     file.write_all_at(bytes, 0)?;
     staged.publish(file, mode)
@@ -74,7 +95,9 @@ struct Staged {
 }
 
 impl Staged {
-    fn create(root: &Path, object: &Path) -> io::Result<(Staged, File)> {
+    fn create(store: &Root, object: &Path) -> io::Result<(Staged, File)> {
+        store.check()?;
+        let root = store.path.as_path();
         let mut staged = Staged { root: root.to_owned(), object: object.to_owned(), path: None };
         let owner = other_owner(root);
         let mut number = 1;
@@ -93,7 +116,7 @@ impl Staged {
                     if error.kind() == ErrorKind::NotFound && directory_attempts < DIRECTORY_ATTEMPTS_MAX =>
                 {
                     directory_attempts += 1;
-                    unless_missing(create_directory(object.parent().unwrap_or(root), owner))?;
+                    unless_missing(create_directory(root, object.parent().unwrap_or(root), owner))?;
                 }
                 Err(error) => return Err(error),
             }
@@ -131,13 +154,14 @@ pub(super) struct Upload {
     /// `None` once it has completed or was aborted.
     open: Option<(Staged, Arc<File>)>,
     size: u64,
+    timeout: Duration,
 }
 
 impl Upload {
     /// Creates the staging file. It blocks.
-    pub(super) fn start(root: &Path, object: &Path) -> io::Result<Upload> {
+    pub(super) fn start(root: &Root, object: &Path) -> io::Result<Upload> {
         let (staged, file) = Staged::create(root, object)?;
-        Ok(Upload { open: Some((staged, Arc::new(file))), size: 0 })
+        Ok(Upload { open: Some((staged, Arc::new(file))), size: 0, timeout: root.timeout })
     }
 }
 
@@ -146,10 +170,14 @@ impl MultipartUpload for Upload {
     fn put_part(&mut self, data: PutPayload) -> UploadPart {
         let file = self.open.as_ref().map(|(_, file)| Arc::clone(file));
         let offset = self.size;
+        let timeout = self.timeout + time_to_send(data.content_length() as u64);
         self.size += data.content_length() as u64;
         Box::pin(async move {
             let file = file.ok_or_else(out_of_order)?;
-            blocking(move || write_part(&file, offset, &data)).await.map_err(local_error)
+            mount::limit(timeout, blocking(move || write_part(&file, offset, &data)))
+                .await
+                .flatten()
+                .map_err(local_error)
         })
     }
 
@@ -164,14 +192,30 @@ impl MultipartUpload for Upload {
                 remove_empty_parents(&root, &object);
             })
         };
-        blocking(publish).await.map_err(local_error)?;
+        let timeout = self.timeout + time_to_send(self.size);
+        mount::limit(timeout, blocking(publish)).await.flatten().map_err(local_error)?;
         Ok(PutResult { e_tag: None, version: None, extensions: Default::default() })
     }
 
     async fn abort(&mut self) -> Result<(), Error> {
-        self.open = None;
-        Ok(())
+        let open = self.open.take();
+        mount::limit(self.timeout, blocking(move || drop(open))).await.map_err(local_error)
     }
+}
+
+impl Drop for Upload {
+    fn drop(&mut self) {
+        if let Some(open) = self.open.take() {
+            let _ = mount::wait_for(self.timeout, move || {
+                drop(open);
+                Ok(())
+            });
+        }
+    }
+}
+
+fn time_to_send(bytes: u64) -> Duration {
+    Duration::from_secs(bytes / PUBLISH_BYTES_PER_SECOND_MIN)
 }
 
 fn out_of_order() -> Error {

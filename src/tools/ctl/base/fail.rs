@@ -19,6 +19,12 @@ pub(crate) enum Exit {
     BadFeature,
     /// A watch or a snapshot transfer ended early.
     Interrupted,
+    /// A backup is stored, but a restore would refuse it.
+    Suspect,
+    /// A backup is stored, but the role of its cluster is open.
+    Undeclared,
+    /// A backup is stored, but the retention has failed.
+    NotPruned,
     /// Arguments are wrong or missing.
     BadArgs,
     /// The command run by `lock` exited with this code.
@@ -33,6 +39,10 @@ impl Exit {
             Exit::InvalidInput => 3,
             Exit::BadFeature => 4,
             Exit::Interrupted => 5,
+            // The packaged kvorum-backup.service lists these three, so that it does not take the backup again.
+            Exit::Suspect => 10,
+            Exit::Undeclared => 11,
+            Exit::NotPruned => 12,
             Exit::BadArgs => 128,
             Exit::Child(code) => code,
         }

@@ -46,6 +46,7 @@ impl Model<'_> {
 
     /// A clone runs the original's backup command, and is removed from the store again.
     pub(super) async fn save_from_clone(&mut self) {
+        self.put("original").await;
         self.save().await;
         self.restart().await;
         let (ctx, own) = (self.store.ctx, self.current().history.clone().unwrap());

@@ -17,13 +17,14 @@ use super::bucket::{Bucket, RESTRICTED_KEY};
 use super::{LIMIT, Model, seeds};
 
 /// The start and the end of the keys of each kind of object.
-const KINDS: [(&str, &str); 7] = [
+const KINDS: [(&str, &str); 8] = [
     ("db/backups/", "/manifest.json"),
     ("db/backups/", ".db.zst"),
     ("db/archive/", "/chain.json"),
     ("db/archive/", ".zst"),
     ("db/histories/", ".role.json"),
     ("db/histories/", "inferred.json"),
+    ("db/rules/", ".zst"),
     ("db/policy/", "require-encryption"),
 ];
 

@@ -126,11 +126,40 @@ fn histories_beyond_the_list_need_acknowledgment_too() {
 #[test]
 fn an_open_role_warns_with_its_command_until_it_is_declared() {
     let mut db = Fixture::new();
-    let open_role = Some(kvorum_core::transfer::OpenRole { history: "b".into(), original: "a".into() });
+    let open_role = Some(kvorum_core::transfer::OpenRole {
+        history: "b".into(),
+        original: "a".into(),
+        ..Default::default()
+    });
     db.archived = Some(UnrelatedHistories { open_role, ..report(&[]) });
     db.schedule.spec.acknowledged_histories = vec!["a".into(), "b".into()];
     let notes = db.step("10:31:00", "False RoleUndeclared");
     assert!(notes[0].contains("`kvorumctl backup declare b --replace --store=s3://"), "{notes:?}");
     db.archived = Some(report(&[]));
     db.step("10:32:00", "True NoUnrelatedHistory");
+}
+
+#[test]
+fn an_undeclared_cluster_gets_the_plugins_command_unless_it_is_acknowledged_or_only_shares_the_schedule() {
+    use kvorum_core::transfer::{Doubt, OpenRole};
+    for (doubt, acknowledged, expected) in [
+        (Doubt::Source, "", "False RoleUndeclared"),
+        (Doubt::Source, "a", "True Acknowledged"),
+        (Doubt::Replaced, "a", "False RoleUndeclared"),
+        (Doubt::Schedule, "", "False UnrelatedHistory"),
+    ] {
+        let mut db = Fixture::new();
+        let open_role =
+            Some(OpenRole { history: "b".into(), original: "a".into(), doubt, token: "t".into() });
+        db.archived = Some(UnrelatedHistories { open_role, ..report(&["a"]) });
+        db.schedule.spec.acknowledged_histories = vec![acknowledged.into()];
+        let notes = db.step("10:31:00", expected).concat();
+        assert_eq!(
+            notes.contains("`kubectl kvorum declare db --replace --schedule="),
+            expected.ends_with("Undeclared")
+        );
+        let published = db.schedule.status.unwrap().unrelated_histories.unwrap();
+        let alerting = crate::backup::unrelated::count_open(&published, &[acknowledged.into()]);
+        assert_eq!(alerting, i64::from(expected.starts_with("False")));
+    }
 }

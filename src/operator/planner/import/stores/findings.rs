@@ -217,13 +217,6 @@ pub(crate) fn offered_history<'a>(observed: &'a Observed, schedule: &Schedule) -
     candidates.concat().first().copied()
 }
 
-/// Returns whether the schedule's store has an original and its possible copy, of which a refusal must offer neither.
-pub(super) fn has_open_role(observed: &Observed, schedule: &Schedule) -> bool {
-    let listing =
-        observed.store_check().and_then(|check| Target::of_schedule(observed, schedule).listing(check));
-    listing.is_some_and(|listing| listing.has_open_role)
-}
-
 /// Returns what a source with `ifAvailable` selects in its schedule's store.
 ///
 /// A manual backup can be newer than the schedule's own data, so the selection is a whole history if the listings

@@ -57,11 +57,11 @@ pub(super) fn parse(result: &str, job: &str) -> StoreListing {
     }
     let is_continued = |id: &String| histories.iter().any(|other| other.continues.contains(id));
     let ids: Vec<_> = histories.iter().map(|history| history.id.clone()).collect();
+    // Kvorum 0.7 lists an original among those that its possible copy continues.
     let newest = histories.iter().filter(|history| !is_continued(&history.id));
     let originals: Vec<_> = newest.filter_map(|history| history.may_be_copy_of.as_ref()).collect();
     StoreListing {
         latest: ids.iter().filter(|id| !is_continued(id) || originals.contains(id)).cloned().collect(),
-        has_open_role: ids.iter().any(|id| originals.contains(&id)),
         histories: ids,
         problem: problem.map(bounded),
         ..StoreListing::default()
@@ -108,7 +108,6 @@ mod tests {
         let text = result("").replace(&continues, &format!(r#"{continues},"mayBeCopyOf":"{OLD}""#));
         let listing = parse(&text, "db-survey");
         assert_eq!(listing.latest, [NEW, OLD]);
-        assert!(listing.has_open_role && !parse(&result(""), "db-survey").has_open_role);
     }
 
     #[test]

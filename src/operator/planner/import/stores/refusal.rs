@@ -3,7 +3,7 @@
 use kvorum_api::{ConditionReason, StoreCheck};
 use serde_json::json;
 
-use super::findings::{Findings, Obstacle, has_open_role, offered_history, optional_source};
+use super::findings::{Findings, Obstacle, offered_history, optional_source};
 use crate::condition::bounded;
 use crate::helper::short_hash;
 use crate::import::kubectl::{annotate, or_patch};
@@ -43,9 +43,14 @@ pub(super) fn refusal(
                  start empty",
                 schedule.name
             );
-            // Without a history, the restore lists both and asks.
-            let selected = if has_open_role(observed, schedule) { None } else { Some(history) };
-            let restore = format!("to restore it, {}", add_source(observed, schedule, selected));
+            let restore = match optional_source(observed) {
+                None => format!("to restore it, {}", add_source(observed, schedule, None)),
+                // The source has found no backup, so the history is from another schedule or from none.
+                Some(_) => format!(
+                    "to restore it once, without changing the manifest in Git, {}",
+                    add_source(observed, schedule, Some(history))
+                ),
+            };
             let both = format!("{restore}; to start empty, {}", acknowledge(observed, schedule, ids));
             // One patch cannot answer for several stores, and a truncated one would not run.
             let is_enough = findings.obstacles.len() == 1 && bounded(&both) == both;

@@ -71,12 +71,15 @@ fn a_new_cluster_waits_beside_its_backups_until_the_user_chooses() {
         assert_eq!((&waiting.data, waiting.world.status.phase), (&None, Some(Phase::Refused)));
         assert_eq!(waiting.world.asked(), Some(NextAction::RestoreOrStartEmpty));
 
-        let restored = after_advice(&waiting, 0);
+        let mut restored = after_advice(&waiting, 0);
+        let mut expected = "backup restore".to_owned();
+        if matches!(store, Store::Manual) {
+            // `ifAvailable` finds no backup of the schedule, so the next advice names the history.
+            restored = after_advice(&restored, 0);
+            expected += &format!(" --history={HISTORY}");
+        }
         assert_ready(&restored, Data::Restored(None));
-        assert_eq!(
-            restored.commands,
-            ["backup list".to_owned(), format!("backup restore --history={HISTORY}")]
-        );
+        assert_eq!(restored.commands.last(), Some(&expected));
         let empty = after_advice(&waiting, 1);
         assert_ready(&empty, Data::Empty);
         assert_eq!((empty.schedule, &empty.world.status.restore), (Some(vec![HISTORY.to_owned()]), &None));
@@ -156,7 +159,8 @@ fn a_recreated_resource_still_waits_and_leaves_no_volumes_behind() {
 fn volumes_that_wait_for_a_restore_have_not_served() {
     let mut waiting = at_rest(3, Store::Scheduled, Value::Null);
     waiting.is_readable = false;
-    let waiting = after_advice(&waiting, 0);
+    assert!(waiting.edit(json!({ "schedule": { "name": "nightly" }, "history": HISTORY })));
+    waiting.rest();
     assert_eq!(waiting.data, Some(Data::Waiting));
     let changes: [fn(&mut Namespace); 3] = [
         |namespace| assert!(namespace.edit(Value::Null), "the revert is rejected"),

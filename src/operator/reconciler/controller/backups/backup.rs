@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::{Resource, ResourceExt};
-use kvorum_api::{KvorumBackup, KvorumCluster};
+use kvorum_api::{KvorumBackup, KvorumBackupSchedule, KvorumCluster};
 use kvorum_planner::backup::attempt::{self, BackupPlan, ObservedBackup};
 use kvorum_planner::backup::{Cause, ClusterState, adoption};
 
 use super::objects::spec_hash;
 use super::{BackupContext, RETRY_INTERVAL, Reconcile};
-use crate::objects::backup::backup_pod;
+use crate::objects::backup::{add_answers, backup_pod};
 use crate::platform::PlatformError;
 
 impl Reconcile for KvorumBackup {
@@ -42,8 +42,13 @@ async fn apply(
     let mut inputs = Inputs::new(context, &backup, cluster.clone(), pods);
     let mut plan = inputs.plan(context, &backup);
     if plan.create_pod
-        && let Some(pod) = inputs.desired_pod.clone()
+        && let Some(mut pod) = inputs.desired_pod.clone()
     {
+        let schedule = match &backup.spec.schedule_name {
+            Some(name) => context.get::<KvorumBackupSchedule>(namespace, name).await?,
+            None => None,
+        };
+        add_answers(&mut pod, &backup, schedule.as_ref());
         let rejection = match cluster.filter(|_| adoption::pending_id(&backup).is_none()) {
             Some(cluster) => {
                 context.create_writer(pod, &cluster, &backup.spec.store, &backup.spec.pod).await?

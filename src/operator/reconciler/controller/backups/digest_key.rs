@@ -9,6 +9,7 @@ use kvorum_planner::reported::BackupReason;
 
 use super::BackupContext;
 use crate::auth_sync::generate;
+use crate::objects::backup::add_variable;
 use crate::objects::digest_key::{digest_secret, mount_digest_key};
 use crate::platform::PlatformError;
 
@@ -28,6 +29,7 @@ impl BackupContext {
         } else if accepts_digest_key(cluster, settings) && self.has_digest_key(cluster).await? {
             mount_digest_key(&mut pod, &cluster.name_any());
         }
+        add_variable(&mut pod, self.operator.server.site_variable().await?);
         self.create_pod(&pod).await
     }
 

@@ -9,7 +9,7 @@ use kube::{Resource, ResourceExt};
 use kvorum_api::{DrillStatus, KvorumBackup, KvorumBackupSchedule};
 use kvorum_core::transfer::ArchiveStatus;
 use kvorum_planner::backup::archive::ARCHIVING;
-use kvorum_planner::backup::unrelated::unacknowledged;
+use kvorum_planner::backup::unrelated::count_open;
 use parking_lot::Mutex;
 use prometheus::core::Collector;
 use prometheus::{GaugeVec, IntCounterVec, IntGaugeVec, Opts};
@@ -81,7 +81,7 @@ impl BackupMetrics {
             )?,
             unacknowledged_histories: gauges(
                 "kvorum_backup_unacknowledged_histories",
-                "Unrelated histories in the store that spec.acknowledgedHistories lacks. Absent until the store is checked",
+                "Histories in the store that are neither declared nor in spec.acknowledgedHistories. Absent until the store is checked",
                 labels,
             )?,
             flush_interval: gauges(
@@ -162,7 +162,7 @@ impl BackupMetrics {
             window_start: status.recoverable_window.map(|window| window.first_time),
             unacknowledged_histories: status
                 .unrelated_histories
-                .map(|report| unacknowledged(&report, &schedule.spec.acknowledged_histories).count),
+                .map(|report| count_open(&report, &schedule.spec.acknowledged_histories)),
             flush_seconds: schedule.spec.archive.as_ref().map(|archive| archive.flush_interval_seconds),
             drill: status.drill.map(Box::new),
         };

@@ -11,24 +11,26 @@ use std::time::Instant;
 use futures::{Stream, StreamExt};
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::coordination::v1::Lease;
-use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Service};
+use k8s_openapi::api::core::v1::{EnvVar, Namespace, PersistentVolumeClaim, Pod, Service};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{ListParams, Patch, PatchParams, PostParams};
 use kube::runtime::watcher::{self, Event};
 use kube::{Api, Client, Resource, ResourceExt};
 use kvorum_api::KvorumCluster;
+use kvorum_core::transfer::SITE_VARIABLE;
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::Guarded;
-use super::ServerClock;
 use super::cache::{Cache, Freshness, Scope};
 use super::node_cache::NodeCache;
 use super::pod_marks::LostAnnotations;
 use super::secret_cache::{SecretCache, SecretCaches};
 use super::watch::watch;
+use super::{Guarded, ServerClock, failed};
+use crate::objects::access::variable;
 use crate::objects::{CLUSTER_LABEL, FIELD_MANAGER};
+use crate::platform::PlatformError;
 
 /// A client of the API server. Clones share their caches.
 #[derive(Clone)]
@@ -279,6 +281,17 @@ impl ApiServer {
 
     pub(super) async fn create<K: Object>(&self, scope: Scope<'_>, object: &K) -> kube::Result<K> {
         self.write(scope, self.api::<K>(Some(scope.namespace)).create(&post_params(), object)).await
+    }
+
+    /// Returns the variable that tells `kvorumctl` which Kubernetes cluster this is, unless the operator may not read that.
+    pub(crate) async fn site_variable(&self) -> Result<Option<EnvVar>, PlatformError> {
+        match Api::<Namespace>::all(self.client()).get_metadata_opt("kube-system").await {
+            Ok(found) => {
+                Ok(found.and_then(|found| found.metadata.uid).map(|uid| variable(SITE_VARIABLE, uid)))
+            }
+            Err(kube::Error::Api(status)) if status.code == 403 => Ok(None),
+            Err(error) => Err(failed("read the namespace kube-system", error)),
+        }
     }
 
     /// Fails if the cluster has changed since it was read.

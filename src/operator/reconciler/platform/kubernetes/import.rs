@@ -6,7 +6,8 @@ use kvorum_api::ConditionReason::{ImportFailed, ImportPending, SourceInvalid, So
 use kvorum_api::{
     BackupPhase, HelperPodSettings, ImportFailure, KvorumBackup, KvorumBackupSchedule, RestoreBootstrap,
 };
-use kvorum_core::transfer::SUCCESSOR_VARIABLE;
+use kvorum_core::transfer::{IF_AVAILABLE_VARIABLE, SUCCESSOR_VARIABLE};
+use kvorum_planner::assess::{Origin, assess};
 use kvorum_planner::import::{
     Job, JobKind, JobRequest, JobState, Jobs, failure, job_failure, job_kinds, role,
 };
@@ -64,9 +65,14 @@ impl Kubernetes {
             None => (migration_access(&bootstrap), HelperPodSettings::default()),
         };
         source.env.extend(accept_variable(observed, &bootstrap));
-        if request.kind == JobKind::Restore {
+        // A verification must choose the history that the restore would.
+        if bootstrap.restore.is_some() {
             let succeeded = role::replaced_identities(observed);
             source.env.extend(succeeded.map(|identities| variable(SUCCESSOR_VARIABLE, identities)));
+            source.env.extend(self.server.site_variable().await.map_err(api_failure)?);
+            let is_repeatable =
+                matches!(assess(observed).origin(), Origin::Restore(written) if written.if_available);
+            source.env.extend(is_repeatable.then(|| variable(IF_AVAILABLE_VARIABLE, "true".to_owned())));
         }
         let settings = &bootstrap.transfer_pod.clone().unwrap_or_default().or(defaults);
         Ok(import_pod(observed, request, source, settings, &self.image_of(found)))

@@ -93,7 +93,10 @@ mod tests {
         let mut missing = Vec::new();
         let pool = find("/v3beta/watch").unwrap().method.parent_pool();
         for service in pool.services().filter(|service| {
-            !matches!(service.name(), "Clients" | "Health" | "Standby" | "Tenants" | "Timeline" | "Usage")
+            !matches!(
+                service.name(),
+                "Backup" | "Clients" | "Health" | "Standby" | "Tenants" | "Timeline" | "Usage"
+            )
         }) {
             let unrouted =
                 service.methods().filter(|method| TABLE.values().all(|route| route.method != *method));

@@ -13,7 +13,8 @@ use kvorum_proto::etcdserverpb::{
 };
 use kvorum_proto::health::{self, health_server};
 use kvorum_proto::kvorumpb::{
-    self, StandbyStatus, clients_server, standby_server, tenants_server, timeline_server, usage_server,
+    self, StandbyStatus, backup_server, clients_server, standby_server, tenants_server, timeline_server,
+    usage_server,
 };
 use kvorum_proto::v3electionpb::{self as election, election_server};
 use kvorum_proto::v3lockpb::{self as lock, lock_server};
@@ -24,6 +25,7 @@ use tonic::{Request, Response, Status, Streaming};
 use tonic_prost::ProstCodec;
 
 use super::auth::Auth;
+use super::backup::Backup;
 use super::cluster::Cluster;
 use super::concurrency::{Election, Lock};
 use super::drain::Drain;
@@ -251,6 +253,11 @@ service! {
     Usage: usage_server::{Usage, UsageServer};
     Unary "Activity" activity(kvorumpb::ActivityRequest) -> kvorumpb::ActivityResponse, local_read;
     Unary "Prefixes" prefixes(kvorumpb::PrefixesRequest) -> kvorumpb::PrefixesResponse, local_read;
+}
+
+service! {
+    Backup: backup_server::{Backup, BackupServer};
+    Unary "Rules" rules(kvorumpb::RulesRequest) -> kvorumpb::RulesResponse, read;
 }
 
 service! {

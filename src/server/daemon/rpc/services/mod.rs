@@ -22,6 +22,7 @@ mod snapshot;
 mod standby;
 pub(super) mod tenant_quota;
 pub(super) mod tenants;
+mod backup;
 mod timeline;
 mod usage;
 mod watch;
@@ -44,6 +45,7 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio_util::sync::CancellationToken;
 
 use self::auth::Auth;
+use self::backup::Backup;
 use self::cluster::Cluster;
 use self::concurrency::{Backend, Election, Lock};
 use self::consensus::Consensus;
@@ -301,6 +303,8 @@ impl Services {
         };
         Arc::new(usage).register(routes, dispatcher);
         Arc::new(Timeline { headers: self.headers(), consensus: self.consensus() })
+            .register(routes, dispatcher);
+        Arc::new(Backup { headers: self.headers(), consensus: self.consensus() })
             .register(routes, dispatcher);
         Arc::new(maintenance).register(routes, dispatcher);
         Arc::new(auth).register(routes, dispatcher);

@@ -8,6 +8,7 @@ use super::run::{read_store, run};
 use crate::base::command::{Command, online_with};
 use crate::base::fail::Failure;
 use crate::base::session::Session;
+use crate::base::stderr::warn;
 use crate::kvorum::accept;
 
 const DELETION: &str = "Deletion";
@@ -22,7 +23,7 @@ pub(super) fn commands() -> [Command; 5] {
         ),
         online_with("delete-history <ID> --store=<STORE>", "Deletes all backups and archive segments of a history", delete_history),
         online_with("require-encryption --store=<STORE>", "Makes save and archive refuse to store plaintext", require_encryption),
-        online_with("declare <ID> --store=<STORE> <--replace|--copy>", "Declares a history a replacement or a copy of the one that it came from", declare),
+        online_with("declare <ID> --store=<STORE> <--replace|--copy>", "Declares whether a history is production or a copy", declare),
     ];
     commands.map(Command::exact)
 }
@@ -99,7 +100,7 @@ struct DeleteHistoryOptions {
     /// Only show what would be deleted
     #[arg(long)]
     dry_run: bool,
-    /// OnlyHistory: leave the store without a backup. ActiveHistory: delete a history that is still being written
+    /// OnlyHistory: leave the store without a backup. ActiveHistory: delete a history that is still being written, or that a restore would take
     #[arg(long, value_name = "NAMES", value_delimiter = ',', help_heading = RISKS)]
     accept: Vec<String>,
 }
@@ -129,6 +130,7 @@ async fn require_encryption(session: Session, options: PolicyOptions) -> Result<
     run(session, 0, output::policy, async |session| {
         let config = read_store(session)?.config()?;
         let store = if options.off { config.open()? } else { config.create()? };
+        warn(store.describe_creation().as_slice());
         kvorum_backup::require_encryption(&store, !options.off).await
     })
     .await

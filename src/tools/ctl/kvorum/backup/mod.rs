@@ -11,6 +11,7 @@ mod restore;
 pub(crate) mod run;
 mod save;
 pub(crate) mod store;
+mod variables;
 
 use self::run::GroupOptions;
 use crate::base::command::{Command, group};

@@ -22,7 +22,7 @@ pub(super) const SELECTION: &str = "Selection";
 pub(super) const RISKS: &str = "Risks";
 
 /// The help of `--accept` for the risks of a restore.
-pub(super) const RESTORE_RISKS: &str = "OldAccess: use the restored point's users and roles. LostAccessChanges: go on \
+pub(super) const RESTORE_RISKS: &str = "OldAccess: use the users and roles of the base backup. LostAccessChanges: go on \
     without their last changes. OpenAccess: leave authentication disabled. LostLimits: go on without tenant limits. \
     WithheldObjects: skip denied or cold objects";
 
@@ -93,6 +93,7 @@ impl Scope {
             history: check_history(&self.history)?,
             schedule: name("schedule", &self.schedule)?,
             target: Target::Latest,
+            place: super::variables::target_place(),
         })
     }
 }

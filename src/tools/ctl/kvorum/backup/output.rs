@@ -161,7 +161,7 @@ pub(super) fn restored_access(note: &AccessNote, line: &CommandLine) -> String {
     }
     let command = line.with(&[&format!("--accept={}", note.accept)]);
     format!(
-        "{}For the point's own users and roles, run this against a new cluster:\n  {command}\n",
+        "{}For the users and roles of that backup, run this against a new cluster:\n  {command}\n",
         access(note)
     )
 }

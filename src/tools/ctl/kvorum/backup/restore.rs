@@ -1,9 +1,7 @@
 //! `backup restore`: loads a backup, a point of an archive or a snapshot into a new cluster.
 
 use kvorum_backup::{Bump, Identities, RestoreOptions, RestoreSource, Selection, Target};
-use kvorum_core::transfer::{
-    FailureReason, Risk, SUCCESSOR_VARIABLE, TransferError, check_name, check_object_path,
-};
+use kvorum_core::transfer::{FailureReason, Risk, TransferError, check_name, check_object_path};
 use kvorum_snapshot::Checksum;
 
 use super::options::{
@@ -12,6 +10,7 @@ use super::options::{
 use super::output::{self, progress};
 use super::run::{read_cluster_and_store, run, wait_for_cluster};
 use super::store::StoreOptions;
+use super::variables;
 use crate::base::command::{Command, online_with};
 use crate::base::fail::Failure;
 use crate::base::options::{OTHER, Revision};
@@ -92,11 +91,8 @@ impl Options {
             return Err(invalid("--above-revision needs a bump; remove it or --bump-revision=0"));
         }
         Ok(RestoreOptions {
-            own_identities: std::env::var(SUCCESSOR_VARIABLE)
-                .unwrap_or_default()
-                .split_terminator(',')
-                .map(String::from)
-                .collect(),
+            is_repeatable: variables::is_repeatable(),
+            replaced_cluster_id: variables::replaced_cluster_id(),
             source: self.source(session, store)?,
             role: self.role.read()?,
             accepted: accept::read(&self.accept, &Risk::OF_RESTORE)?,

@@ -5,14 +5,15 @@ use std::time::Duration;
 
 use kvorum_backup::{ArchiveEvent, Archiver, Keys, Monitor, StoreConfig};
 use kvorum_core::duration::GoDuration;
-use kvorum_core::transfer::{OWNER_VARIABLE, Risk, TransferError};
+use kvorum_core::transfer::{Risk, SaveResult, TransferError};
 
 use super::options::{RISKS, RetentionOptions, invalid, name, out_of_range, required_schedule};
 use super::output::{self, progress};
 use super::run::{check_args, read_cluster_and_store, result_file, run, wait_for_cluster};
 use super::store::StoreOptions;
+use super::variables;
 use crate::base::command::{Command, online_with};
-use crate::base::fail::Failure;
+use crate::base::fail::{Exit, Failure};
 use crate::base::flags::parse_duration;
 use crate::base::interrupt::Interrupt;
 use crate::base::options::OTHER;
@@ -68,10 +69,6 @@ impl EncryptionOptions {
     }
 }
 
-fn owner() -> Option<String> {
-    std::env::var(OWNER_VARIABLE).ok()
-}
-
 #[derive(clap::Args)]
 #[command(next_help_heading = "Backup")]
 struct SaveOptions {
@@ -91,12 +88,22 @@ struct SaveOptions {
     /// Verify and return the existing backup of this --name, and take none
     #[arg(long, help_heading = OTHER)]
     adopt: bool,
+    /// Record that another cluster's history is expected in the store. Restores pass over it, and retention keeps it
+    #[arg(long, value_name = "HISTORY", value_delimiter = ',', help_heading = OTHER)]
+    acknowledge: Vec<String>,
 }
 
 impl SaveOptions {
     fn request(&self, store: &StoreOptions) -> Result<kvorum_backup::SaveOptions, TransferError> {
         if self.adopt && self.name.is_none() {
             return Err(invalid("--adopt needs the --name of an existing backup"));
+        }
+        let is_id =
+            |id: &&String| id.len() == 16 && id.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
+        if let Some(id) = self.acknowledge.iter().find(|id| !is_id(id)) {
+            return Err(invalid(format!(
+                "--acknowledge is {id:?}; use a history's 16 hexadecimal digits, as `kvorumctl backup list` shows them"
+            )));
         }
         Ok(kvorum_backup::SaveOptions {
             retention: self.retention.read(&self.schedule)?,
@@ -105,7 +112,9 @@ impl SaveOptions {
             request_id: name("id", &self.id)?,
             adopt: self.adopt,
             for_auth_change: false,
-            owner: owner(),
+            place: variables::writer_place(),
+            acknowledged: variables::acknowledged().into_iter().chain(self.acknowledge.clone()).collect(),
+            answer: variables::answer(),
             accepted: accept::read(&self.encryption.accept, &[Risk::Plaintext])?,
             warn: Some(warn),
             scratch_dir: store.scratch_dir(),
@@ -114,10 +123,14 @@ impl SaveOptions {
 }
 
 pub(super) fn save_command() -> Command {
-    online_with("save --store=<STORE>", "Uploads and verifies a compressed snapshot", save)
+    online_with("save --store=<STORE>", "Uploads and verifies a compressed snapshot", save).details(
+        "If the backup is stored but needs your attention, the exit status is 10 for a suspect backup, 11 for a cluster \
+         whose role is undeclared, and 12 for a failed retention. With --result-file, it is 0.",
+    )
 }
 
 async fn save(session: Session, options: SaveOptions) -> Result<(), Failure> {
+    let mut problem = None;
     run(session, 0, output::saved, async |session| {
         let (client, store) = read_cluster_and_store(session)?;
         let mut request = options.request(&store)?;
@@ -128,6 +141,7 @@ async fn save(session: Session, options: SaveOptions) -> Result<(), Failure> {
         let (store, warning) = options.encryption.apply(&store, !options.adopt)?;
         warn(warning.as_slice());
         let store = if request.adopt { store.open()? } else { store.create()? };
+        warn(store.describe_creation().as_slice());
         // An adoption reads only the store, and its cluster may not exist yet.
         if !request.adopt {
             wait_for_cluster(session).await;
@@ -139,9 +153,27 @@ async fn save(session: Session, options: SaveOptions) -> Result<(), Failure> {
             saved.result.unrelated.iter().flat_map(|report| &report.open_role),
             &session.flags,
         );
+        // The operator reads the result, and takes any other exit status for a backup that is missing.
+        if result_file(session).is_empty() && !options.adopt {
+            problem = find_problem(&saved.result);
+        }
         Ok(saved)
     })
-    .await
+    .await?;
+    problem.map_or(Ok(()), Err)
+}
+
+/// Returns why a job must not count a stored backup as a success.
+fn find_problem(result: &SaveResult) -> Option<Failure> {
+    let (exit, cause) = match (&result.backup.suspect, result.undeclared(), &result.prune_error) {
+        (Some(_), ..) => {
+            (Exit::Suspect, "it is suspect, so a restore does not choose it; see the warning above")
+        }
+        (_, Some(_), _) => (Exit::Undeclared, "the cluster's role is undeclared; follow the warning above"),
+        (.., Some(_)) => (Exit::NotPruned, "the retention has failed; fix the cause above"),
+        (None, None, None) => return None,
+    };
+    Some(Failure::new(exit, format!("backup {} is stored, but {cause}", result.backup.name)))
 }
 
 #[derive(clap::Args)]
@@ -183,11 +215,16 @@ async fn archive(mut session: Session, options: ArchiveOptions) -> Result<(), Fa
             schedule: required_schedule(&options.schedule)?,
             flush_interval: check_flush_interval(options.flush_interval)?,
             accepted: accept::read(&options.encryption.accept, &[Risk::Plaintext])?,
-            owner: owner(),
+            place: variables::writer_place(),
             store: config.create()?,
             scratch_dir: store.scratch_dir(),
             monitor: monitor.clone(),
         };
+        archiver
+            .store
+            .describe_creation()
+            .iter()
+            .for_each(|note| output::log_archive_event(ArchiveEvent::Warning(note)));
         let status = move || output::Archiving { status: monitor.status(), encrypted };
         transfer::serve_status(&options.status_listen, status.clone()).await?;
         archiver.run(interrupt.wait()).await?;

@@ -40,7 +40,7 @@ pub(crate) struct StoreOptions {
     /// Use the Pod's or machine's cloud identity if no keys are set
     #[arg(long)]
     store_workload_identity: bool,
-    /// How long a request to the store may make no progress, and how long other failures are retried
+    /// How long a request or file operation may make no progress, and how long other failures are retried
     #[arg(long, default_value = "30s", value_parser = Tracked(parse_duration))]
     pub(super) store_timeout: Setting<Duration>,
     /// S3 server-side encryption: AES256, aws:kms or aws:kms:dsse

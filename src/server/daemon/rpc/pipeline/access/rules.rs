@@ -109,7 +109,7 @@ impl Guarded for kvorumpb::TimelineRequest {
     }
 }
 
-rule!([pb::HashKvRequest, pb::SnapshotRequest, kvorumpb::HoldRequest] {
+rule!([pb::HashKvRequest, pb::SnapshotRequest, kvorumpb::HoldRequest, kvorumpb::RulesRequest] {
     fn allows_backup(&self) -> bool {
         true
     }

@@ -175,7 +175,7 @@ describe!([
     pb::MemberListRequest, pb::StatusRequest, pb::HashRequest, pb::HashKvRequest,
     pb::AuthStatusRequest, pb::AuthUserGetRequest, pb::AuthUserListRequest,
     pb::AuthRoleGetRequest, pb::AuthRoleListRequest, kvorumpb::TenantGetRequest, kvorumpb::TenantListRequest,
-    kvorumpb::TenantLeasesRequest,
+    kvorumpb::TenantLeasesRequest, kvorumpb::RulesRequest,
     kvorumpb::StatusRequest, kvorumpb::ScanRequest, kvorumpb::InspectRequest,
     kvorumpb::ActivityRequest, kvorumpb::PrefixesRequest, kvorumpb::TimelineRequest, kvorumpb::HoldRequest,
     health::HealthCheckRequest, health::HealthListRequest,
