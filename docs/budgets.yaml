@@ -2,7 +2,7 @@
 # Words are counted as by `wc -w`. Generated pages and blocks, develop/ and decisions/ do not count.
 
 # The sum of `pages`. Lower it with each budget that you lower, and never raise it.
-total: 96383
+total: 87954
 
 # The features of 0.8 may add pages or raise budgets by this many words in all.
 allowance: 4700
@@ -14,14 +14,15 @@ features: {}
 # If you rewrite a page, lower its budget. If you move text to another page, move its words too.
 pages:
   README.md: 191
-  SUMMARY.md: 385
-  backups/archive.md: 1873
-  backups/back-up.md: 2209
-  backups/encryption-and-drills.md: 2862
+  SUMMARY.md: 396
+  backups/archive.md: 800
+  backups/back-up.md: 1200
+  backups/drills.md: 450
+  backups/encryption.md: 800
   backups/history-and-diff.md: 1699
-  backups/restore-in-place.md: 859
-  backups/restore.md: 6006
-  backups/stores.md: 1750
+  backups/restore-in-place.md: 500
+  backups/restore.md: 1300
+  backups/stores.md: 1000
   backups/undo.md: 2655
   clients/examples.md: 264
   clients/gateway.md: 1152
@@ -38,11 +39,13 @@ pages:
   fix/operator-stuck.md: 1000
   fix/quorum-on-hosts.md: 2405
   fix/quorum-on-kubernetes.md: 1300
+  fix/restore.md: 350
   fix/slow.md: 676
   fix/switch.md: 711
   hosts/discovery.md: 1016
   hosts/install.md: 1290
   hosts/members.md: 1751
+  hosts/snapshots.md: 450
   hosts/tls-and-users.md: 926
   kubernetes/gitops.md: 1100
   kubernetes/members.md: 900
@@ -67,7 +70,7 @@ pages:
   operate/sizing.md: 1641
   operate/tenant-limits.md: 1332
   operate/tenants.md: 2135
-  operate/upgrade.md: 2897
+  operate/upgrade.md: 3166
   reference/benchmarks.md: 1770
   reference/certificates.md: 1207
   reference/chart-values.md: 215
