@@ -148,7 +148,7 @@ pub(crate) fn rehearsal(bench: &'static Bench) -> Result<()> {
         &serde_json::from_str::<Value>(&bench.kubectl(&["get", "namespace/kube-system", "-ojson"])?)?["metadata"]
             ["uid"],
     );
-    for key in block_on(store.keys("shared/backups/"))?.iter().filter(|key| key.ends_with("manifest.json")) {
+    for key in block_on(store.keys("shared"))?.iter().filter(|key| key.ends_with("manifest.json")) {
         let manifest: Value = serde_json::from_slice(&block_on(store.read(key))?)?;
         ensure!(manifest["site"] == site, "{manifest}");
     }

@@ -155,8 +155,8 @@ pub(crate) fn checks_and_access(bench: &'static Bench) -> Result<()> {
     plugin.prints("ctl orders -- put key open", "OK")?;
     fixture.wait_archived(fixture.ensure_value("key", "open")?)?;
     // Without the stored rules, the archive shows only that the users have changed.
-    for key in block_on(store.keys("orders/rules/"))? {
-        block_on(store.remove(&key))?;
+    for key in block_on(store.keys(NAME))?.iter().filter(|key| key.starts_with("orders/rules/")) {
+        block_on(store.remove(key))?;
     }
     let pods = db.uids("pods")?;
     let accepting = format!("{restore} --accept=LostAccessChanges");
