@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use kvorum_core::feature::FeatureLevel;
 use serde_json::{Value, json};
 use tokio::runtime::Handle;
 
@@ -24,6 +23,8 @@ const SETTLE_TIME: Duration = Duration::from_secs(10);
 pub(crate) const OLD_RELEASE: &str = "0.7";
 pub(crate) const OLD_COMMIT: &str = "59eaad6";
 const OLD: &str = "0.7.0";
+/// The members can be rolled back only while they are held at the last release's feature level.
+const OLD_LEVEL: u32 = 4;
 
 pub(crate) fn from_old_release(stage: &Stage) -> Result<()> {
     check_members(stage, OLD)?;
@@ -69,17 +70,20 @@ fn upgrade_operator(stage: &Stage) -> Result<()> {
 }
 
 fn roll_out(stage: &Stage, version: &str) -> Result<()> {
-    stage.patch(&json!({"spec": {"image": format!("kvorum:{version}")}}).to_string())?;
+    stage.patch(
+        &json!({"spec": {"image": format!("kvorum:{version}"), "featureLevel": OLD_LEVEL}}).to_string(),
+    )?;
     stage.wait_ready(3)?;
     check_members(stage, version)?;
     let ready = condition(&stage.cluster()?, "FeatureLevelReady").clone();
-    ensure!(ready["reason"] == "FeatureLevelCurrent", "{ready}");
+    let reason = if version == OLD { "FeatureLevelCurrent" } else { "FeatureLevelDeferred" };
+    ensure!(ready["reason"] == reason, "{ready}");
     stage.check_progress()
 }
 
 /// Asks each member directly for its version and feature level.
 fn check_members(stage: &Stage, version: &str) -> Result<()> {
-    let level = FeatureLevel::LATEST.0;
+    let level = OLD_LEVEL;
     let pods = stage.objects("pods")?;
     ensure!(pods.len() == 3, "expected three Pods, found {:?}", pods.keys());
     for member in pods.keys() {

@@ -4,8 +4,8 @@ use kvorum_testkit::cluster::{Cluster, ClusterConfig};
 use kvorum_testkit::context::{TestContext, kvorum_test};
 use kvorum_testkit::tools::{Server, server, tool};
 
-use crate::old_server;
 use crate::server::{LIMIT, cluster_of, restart_with};
+use crate::{hold_level, old_server};
 
 /// Returns a stopped etcd cluster that has held several elections, and its last term.
 async fn stopped_etcd(ctx: &TestContext) -> (Cluster, u64) {
@@ -30,6 +30,7 @@ fn a_converted_cluster_runs_under_the_other_release() {
             let (mut cluster, etcd_term) = stopped_etcd(ctx).await;
             for (member, is_current) in cluster.members.iter_mut().zip(is_current) {
                 member.program = release(is_current).path;
+                member.flags.push(hold_level());
             }
             cluster.start().await;
             let term = cluster.leadership().await.term;

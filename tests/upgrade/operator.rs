@@ -2,16 +2,15 @@
 
 use std::time::Duration;
 
-use kvorum_core::feature::FeatureLevel;
 use kvorum_core::types::Release;
 use kvorum_testkit::context::kvorum_test;
 use kvorum_testkit::local::{LocalCluster, STEADY};
 use kvorum_testkit::wait::{WAIT_TIMEOUT, holds, until};
 
-use crate::{OLD_RELEASE, old_program};
+use crate::{OLD_LEVEL, OLD_RELEASE, old_program};
 
 async fn wait_for_version(local: &LocalCluster, release: &str) {
-    let level = FeatureLevel::LATEST;
+    let level = OLD_LEVEL;
     until(&format!("release {release} at level {level}"), WAIT_TIMEOUT, async || {
         let status = local.status()?;
         let runs = status.kvorum_version.as_ref().is_some_and(|version| version.starts_with(release));
@@ -25,7 +24,7 @@ fn the_new_operator_takes_over_upgrades_and_rolls_back() {
     kvorum_test(Duration::from_secs(360), async |ctx| {
         let mut local = LocalCluster::new(ctx);
         let (operator, old_server) = (local.launch.program.clone(), old_program("kvorum"));
-        let spec = |fields: &str| format!("{{{STEADY}, {fields}}}");
+        let spec = |fields: &str| format!("{{{STEADY}, featureLevel: {OLD_LEVEL}, {fields}}}");
         local.write(&spec("replicas: 2"));
         local.restart_operator(&old_program("kvorum-operator"), &old_server);
         let cluster_id = local.ready().await.cluster_id;

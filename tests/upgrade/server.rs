@@ -13,13 +13,14 @@ use kvorum_testkit::member::Member;
 use kvorum_testkit::tools::{Server, server};
 use kvorum_testkit::wait::WAIT_TIMEOUT;
 
-use crate::{OLD_RELEASE, old_program, old_server};
+use crate::{OLD_LEVEL, OLD_RELEASE, hold_level, old_program, old_server};
 
 pub(crate) const LIMIT: Duration = Duration::from_secs(90);
 
-/// A cluster that writes checkpoints often and keeps little of its log.
+/// A cluster that writes checkpoints often keeps little of its log, and can be rolled back.
 fn config_of(server: Server) -> ClusterConfig {
-    let flags = vec!["--snapshot-count=50".to_owned(), "--snapshot-catchup-entries=10".to_owned()];
+    let flags =
+        vec!["--snapshot-count=50".to_owned(), "--snapshot-catchup-entries=10".to_owned(), hold_level()];
     ClusterConfig { server, flags, ..ClusterConfig::default() }
 }
 
@@ -60,7 +61,7 @@ fn a_rolling_update_loses_no_write_and_can_be_rolled_back_after_a_crash() {
         for member in &cluster.members {
             let state = member.state().await.unwrap();
             assert!(state.version.starts_with(OLD_RELEASE), "{state:?}");
-            assert_eq!(state.feature_level, Some(FeatureLevel::LATEST));
+            assert_eq!(state.feature_level, Some(OLD_LEVEL));
             assert_eq!(member.history().await, history);
         }
         load.verify(&mut cluster).await;
@@ -85,8 +86,9 @@ fn a_partial_update_can_be_rolled_back() {
 #[test]
 fn a_cluster_that_is_held_at_any_level_is_updated_and_rolled_back() {
     kvorum_test(LIMIT * 4, async |ctx| {
-        for level in 0..FeatureLevel::LATEST.0 {
+        for level in 0..OLD_LEVEL.0 {
             let mut cluster = Cluster::prepare(ctx, config_of(old_server()));
+            cluster.members[0].flags.retain(|flag| *flag != hold_level());
             cluster.members[0].environment = vec![("KVORUM_MAX_FEATURE_LEVEL".into(), level.to_string())];
             cluster.start().await;
             let load = Load::start(&cluster, 4);
@@ -173,7 +175,7 @@ fn a_restored_cluster_is_updated_before_its_last_member_starts() {
             cluster.members[2].program = last.path;
             cluster.start().await;
             assert!(cluster.members[2].log_text().contains("receiving snapshot"));
-            cluster.members[2].wait_for_level(FeatureLevel::LATEST).await;
+            cluster.members[2].wait_for_level(OLD_LEVEL).await;
             let value = retry(async || cluster.members[2].client().value("restored".into()).await).await;
             assert_eq!(value.unwrap().unwrap(), "value");
             load.verify(&mut cluster).await;
@@ -207,6 +209,20 @@ fn old_and_new_members_bootstrap_a_cluster_together() {
         cluster.start().await;
         cluster.put("key", "value").await;
         cluster.assert_equal_stores().await;
-        assert_eq!(cluster.members[1].state().await.unwrap().feature_level, Some(FeatureLevel::LATEST));
+        assert_eq!(cluster.members[1].state().await.unwrap().feature_level, Some(OLD_LEVEL));
+    });
+}
+
+#[test]
+fn the_level_rises_once_the_last_member_is_updated() {
+    kvorum_test(LIMIT, async |ctx| {
+        let mut cluster =
+            Cluster::start_new(ctx, ClusterConfig { server: old_server(), ..ClusterConfig::default() }).await;
+        let load = Load::start(&cluster, 4);
+        update(&mut cluster, &load, &[0, 1], server()).await;
+        assert_eq!(cluster.members[1].state().await.unwrap().feature_level, Some(OLD_LEVEL));
+        update(&mut cluster, &load, &[2], server()).await;
+        cluster.members[0].wait_for_level(FeatureLevel::LATEST).await;
+        load.verify(&mut cluster).await;
     });
 }
