@@ -55,7 +55,7 @@ enum Event {
         claim: Option<Claim>,
         schedule: &'static str,
     },
-    /// The clients return to the first cluster, and nobody declares that.
+    /// The clients return to the first cluster without a declaration.
     FailBack,
     Recover,
     Convert,
