@@ -165,10 +165,14 @@ fn a_copy_is_never_the_latest_and_a_declaration_can_be_changed() {
         let (name, warning) = latest(&store).await;
         assert!(name == "production" && warning.contains(&format!("declare {copy} --replace")), "{warning}");
 
-        // The copy's own replacement is still a copy of production.
+        // The copy's own replacement may be meant as production, until production saves again.
         let (second, _) = store.restore(&format!("restore --history={copy} --replace")).await;
         save(&store.at(&second), "second").await;
-        assert_eq!(latest(&store).await.0, "production");
+        assert_eq!(store.at(&second).status("save --name=undeclared").await, 11);
+        store.fails("verify", Reason::AmbiguousHistory).await;
+        save(&store, "production-2").await;
+        assert_eq!(latest(&store).await.0, "production-2");
+        assert_eq!(store.at(&second).status("save --name=copy").await, 0);
         store.ok(&format!("declare {copy} --replace")).await;
         assert_eq!(latest(&store).await, ("second".into(), String::new()));
 

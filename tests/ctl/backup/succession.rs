@@ -187,7 +187,11 @@ fn a_cluster_with_the_data_of_a_copy_can_be_declared_production() {
         let store = Store::directory(ctx);
         assert_eq!(nightly(&store, &source(ctx).await, "original").await, 0);
         assert_eq!(nightly(&store, &store.restore("restore --copy").await.0, "copy").await, 0);
-        assert_eq!(nightly(&store, &store.restore("restore copy --replace").await.0, "promoted").await, 0);
+        assert_eq!(
+            nightly(&store, &store.restore("restore copy --replace").await.0, "promoted").await,
+            UNDECLARED
+        );
+        assert_asks(&store).await;
         store.ok(&format!("declare {} --replace", history_of(&store, "promoted").await)).await;
         assert_eq!(chosen(&store).await, "promoted");
     });

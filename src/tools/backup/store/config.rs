@@ -24,7 +24,7 @@ use super::error::{describe, is_out_of_space};
 use super::http::Connector;
 use super::mount::{self, Root};
 use super::staged::create_directory;
-use super::{Store, retry};
+use super::{Store, fstab, retry};
 use crate::encryption::Keys;
 use crate::error::Result;
 
@@ -54,6 +54,7 @@ impl StoreConfig {
     pub fn create(&self) -> Result<Store> {
         let mut is_new = false;
         if self.url.provider == Provider::File && self.validate().is_ok() {
+            self.check_mounted()?;
             let directory = self.directory();
             let create = move || {
                 // A mount point without its share is an empty directory.
@@ -100,7 +101,7 @@ impl StoreConfig {
         Ok(Store {
             url,
             keys,
-            backend,
+            backend: Arc::new(backend),
             root,
             is_new: false,
             lists_in_order: self.lists_in_order(),
@@ -110,12 +111,29 @@ impl StoreConfig {
     }
 
     fn open_root(&self) -> Result<Root> {
+        self.check_mounted()?;
         let url = &self.url;
         Root::open(self.directory(), self.timeout)
             .map_err(|error| {
                 Reason::StoreUnavailable.error(format!("cannot open {url}: {error}; check its mount"))
             })?
             .ok_or_else(|| Reason::StoreNotFound.error(format!("{url} is not a directory; correct the URL")))
+    }
+
+    /// Fails if the directory is on a declared share that is not mounted.
+    fn check_mounted(&self) -> Result<()> {
+        let (url, directory) = (&self.url, self.directory());
+        let find = move || Ok(fstab::find_unmounted(&directory));
+        let problem = match mount::wait_for(self.timeout, find) {
+            Ok(None) => return Ok(()),
+            Ok(Some(point)) => format!(
+                "{} is not mounted; mount it, or remove it from {} to use the local disk",
+                point.components().as_path().display(),
+                fstab::FSTAB
+            ),
+            Err(error) => format!("{error}; check its mount"),
+        };
+        Err(Reason::StoreUnavailable.error(format!("cannot open {url}: {problem}")))
     }
 
     fn directory(&self) -> PathBuf {

@@ -5,6 +5,7 @@ mod config;
 mod directory;
 mod download;
 mod error;
+mod fstab;
 mod http;
 mod listing;
 mod mount;
@@ -12,6 +13,7 @@ mod retry;
 mod staged;
 mod upload;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -32,11 +34,12 @@ use crate::error::Result;
 
 type Items<T> = BoxStream<'static, Result<T, Error>>;
 
+#[derive(Clone)]
 pub struct Store {
     pub(crate) url: StoreUrl,
     /// The methods of the store transfer bytes as they are. The readers and writers of each format apply these keys.
     pub(crate) keys: Keys,
-    backend: Backend,
+    backend: Arc<Backend>,
     /// The location of a directory store.
     root: Option<Root>,
     /// This command has created the directory.

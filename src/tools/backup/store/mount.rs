@@ -19,23 +19,27 @@ pub(super) const BATCH: usize = 4096;
 pub(super) struct Root {
     pub path: PathBuf,
     pub timeout: Duration,
-    /// A file system was mounted on it when the store was opened.
-    is_mount_point: bool,
+    /// The mount point at or above it when the store was opened, unless that is `/`.
+    mount_point: Option<PathBuf>,
 }
 
 impl Root {
     /// Returns `None` if the path is no directory. It blocks for at most `timeout`.
     pub(super) fn open(path: PathBuf, timeout: Duration) -> io::Result<Option<Root>> {
         wait_for(timeout, move || {
-            let is_mount_point = is_mount_point(&path).unwrap_or(false);
-            Ok(path.is_dir().then_some(Root { path, timeout, is_mount_point }))
+            let real = fs::canonicalize(&path).unwrap_or_default();
+            let mount_point =
+                real.ancestors().find(|above| is_mount_point(above).unwrap_or(false)).map(Path::to_owned);
+            Ok(path.is_dir().then_some(Root { path, timeout, mount_point }))
         })
     }
 
     /// Fails if the store is gone, so that it neither looks empty nor is created again on the disk below. It blocks.
     pub(super) fn check(&self) -> io::Result<()> {
-        match is_mount_point(&self.path) {
-            Ok(is_mounted) if is_mounted || !self.is_mount_point => Ok(()),
+        match fs::metadata(&self.path)
+            .and_then(|_| self.mount_point.as_deref().map_or(Ok(true), is_mount_point))
+        {
+            Ok(true) => Ok(()),
             Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
             _ => Err(io::Error::other("its directory is gone or no longer mounted")),
         }

@@ -210,6 +210,22 @@ impl Succession {
         self.sources(id).any(|source| source == copy.history)
             && !self.sources(&copy.other).any(|source| source == copy.history)
             && !self.sources(id).any(|source| self.replaces(source, &copy.other))
+            && !self.may_be_promotion(id, copy)
+    }
+
+    /// A copy is also restored with `--replace` if its original is lost. Only a later save of the original rules that out.
+    fn may_be_promotion(&self, id: &str, copy: &Entry) -> bool {
+        let has_saved_after = |new: &str| {
+            self.histories
+                .iter()
+                .any(|(other, facts)| self.follows(other, &copy.other) && facts.seen.contains_key(new))
+        };
+        self.links.iter().any(|link| {
+            link.verb == Verb::Replaces
+                && self.follows(id, &link.history)
+                && self.follows(&link.other, &copy.history)
+                && !has_saved_after(&link.history)
+        })
     }
 
     fn acknowledgments<'a>(&'a self, id: &'a str, other: &'a str) -> impl Iterator<Item = &'a Entry> {
