@@ -9,7 +9,12 @@ allowance: 4700
 
 # The words that those features have taken, such as `backups/restore.md: 150`. They add to the page's entry in `pages`,
 # if it has one.
-features: {}
+features:
+  SUMMARY.md: 3
+  backups/back-up.md: 2
+  backups/history-and-diff.md: 3
+  operate/upgrade.md: 6
+  reference/permissions.md: 1
 
 # If you rewrite a page, lower its budget. If you move text to another page, move its words too.
 pages:

@@ -109,6 +109,17 @@ spec:
                 x-kubernetes-validations:
                 - message: spec.clusterName is immutable; create another KvorumBackup
                   rule: self == oldSelf
+              format:
+                description: Format of the stored backup. `Auto`, the default, stores
+                  a packed backup from feature level 5. `Etcd` stores an etcd snapshot,
+                  which costs more CPU and memory, but which `zstd -d` unpacks without
+                  `kvorumctl`.
+                enum:
+                - Auto
+                - Etcd
+                - null
+                nullable: true
+                type: string
               pod:
                 default: {}
                 description: Settings for the backup Pod. A change replaces a Pod
@@ -1504,6 +1515,17 @@ spec:
                 maximum: 1000
                 minimum: 1
                 type: integer
+              format:
+                description: Format of new backups. `Auto`, the default, stores packed
+                  backups from feature level 5. `Etcd` stores etcd snapshots, which
+                  cost more CPU and memory, but which `zstd -d` unpacks without `kvorumctl`.
+                  A change restarts the archiver.
+                enum:
+                - Auto
+                - Etcd
+                - null
+                nullable: true
+                type: string
               immediate:
                 default: true
                 description: Takes a backup at once if the schedule is new, if `store`

@@ -131,7 +131,7 @@ async fn load(server: &Server, builder: &ImportBuilder, copy: i64) -> Result<u64
     }
     builder.push(pb::BuildRequest { build, ..Default::default() }).await?;
     for (offset, part) in (0..).step_by(PART_BYTES).zip(stream.chunks(PART_BYTES)) {
-        builder.push(pb::BuildRequest { build, offset, data: part.to_vec().into() }).await?;
+        builder.push(pb::BuildRequest { build, offset, data: part.to_vec().into(), checksum: None }).await?;
     }
     let request = pb::AdoptRequest { build, records: copy as u64 - 1, revision: copy, allow_reads: false };
     loop {

@@ -38,7 +38,7 @@ fn the_old_kvorumctl_restores_and_prunes_a_current_store() {
         let config = || ClusterConfig { members: 1, ..ClusterConfig::default() };
         let cluster = Cluster::start_new(ctx, config()).await;
         cluster.members[0].wait_for_level(FeatureLevel::LATEST).await;
-        let source = format!("--endpoints={} --schedule=s", cluster.members[0].client_url);
+        let source = format!("--endpoints={} --schedule=s --format=etcd", cluster.members[0].client_url);
         let restore = async |program: &Path, revision: i64| {
             let mut target =
                 Cluster::prepare(ctx, ClusterConfig { flags: vec!["--kvorum-standby".into()], ..config() });
@@ -87,13 +87,72 @@ fn the_old_kvorumctl_restores_and_prunes_a_current_store() {
     });
 }
 
+#[test]
+fn the_old_kvorumctl_neither_deletes_a_packed_backup_s_objects_nor_restores_an_older_point() {
+    kvorum_test(Duration::from_secs(120), async |ctx| {
+        let (old, new) = (crate::old_program("kvorumctl"), std::path::PathBuf::from(program("kvorumctl")));
+        let cluster = Cluster::start_new(ctx, ClusterConfig { members: 1, ..ClusterConfig::default() }).await;
+        cluster.members[0].wait_for_level(FeatureLevel::LATEST).await;
+        let source = format!("--endpoints={} --schedule=s", cluster.members[0].client_url);
+        let list = async || {
+            let (_, listing) = run(&launch(ctx, &new, "list -w json"), WAIT_TIMEOUT).await;
+            serde_json::from_str::<Value>(&listing).unwrap_or_default()
+        };
+        let refuses = async || {
+            let (code, output) = run(&launch(ctx, &old, "verify"), WAIT_TIMEOUT).await;
+            assert!(code != Some(0) && output.contains("upgrade kvorumctl"), "{output}");
+        };
+        cluster.put("key", "old").await;
+        succeed(ctx, &old, &format!("save --name=old {source}")).await;
+        cluster.put("key", "packed").await;
+        succeed(ctx, &new, &format!("save --name=packed {source}")).await;
+        refuses().await;
+
+        let mut archiver =
+            Process::start(&launch(ctx, &new, &format!("archive --flush-interval=100ms {source}")));
+        let archive = async || {
+            until("a window", WAIT_TIMEOUT, async || holds(list().await["windows"][0].is_object(), "none"))
+                .await;
+            let revision = cluster.put("key", "archived").await;
+            until("the revision", WAIT_TIMEOUT, async || {
+                let listing = list().await;
+                holds(listing["windows"][0]["endRevision"] == revision, listing)
+            })
+            .await;
+        };
+        archive().await;
+        succeed(ctx, &old, &format!("save --name=later {source}")).await;
+        archive().await;
+        archiver.signal(Signal::TERM);
+        assert!(archiver.wait_for_exit(WAIT_TIMEOUT).await.success());
+        refuses().await;
+
+        make_old(&ctx.dir().join("store"));
+        let count = |directory: &str| walk(&ctx.dir().join("store").join(directory));
+        let before = (count("archive"), count("backups/packed"));
+        succeed(ctx, &old, "prune --schedule=s --keep-last=1").await;
+        assert_eq!((count("archive"), count("backups/packed")), before);
+        succeed(ctx, &new, "verify").await;
+    });
+}
+
+/// Returns the number of files below a directory.
+fn walk(path: &Path) -> usize {
+    path.read_dir().map_or(1, |entries| entries.map(|entry| walk(&entry.unwrap().path())).sum())
+}
+
 /// Helper Pods run their cluster's image, so both releases write to one store and restore from it.
 #[test]
 fn both_releases_follow_each_other_s_replacements() {
     kvorum_test(Duration::from_secs(180), async |ctx| {
         let programs = [crate::old_program("kvorumctl"), std::path::PathBuf::from(program("kvorumctl"))];
         let start = async |flags: &[&str]| {
-            let flags = flags.iter().map(|flag| (*flag).to_owned()).collect();
+            // Only then does either release restore what the other saves.
+            let flags = flags
+                .iter()
+                .chain(&["--kvorum-max-feature-level=4"])
+                .map(|flag| (*flag).to_owned())
+                .collect();
             let mut cluster =
                 Cluster::prepare(ctx, ClusterConfig { members: 1, flags, ..ClusterConfig::default() });
             cluster.members[0].start();

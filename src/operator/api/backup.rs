@@ -50,6 +50,11 @@ pub struct KvorumBackupSpec {
     /// Where to store the backup. Immutable.
     pub store: BackupStore,
 
+    /// Format of the stored backup. `Auto`, the default, stores a packed backup from feature level 5. `Etcd` stores an etcd
+    /// snapshot, which costs more CPU and memory, but which `zstd -d` unpacks without `kvorumctl`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub format: Option<BackupFormat>,
+
     /// Schedule whose retention may delete the stored backup. Set by the schedule. A backup without it is
     /// never deleted from the store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -89,6 +94,7 @@ impl KvorumBackupSpec {
         Self {
             cluster_name: cluster_name.into(),
             store,
+            format: None,
             schedule_name: None,
             retention: None,
             accept: Vec::new(),
@@ -97,6 +103,12 @@ impl KvorumBackupSpec {
             pod: HelperPodSettings::default(),
         }
     }
+}
+
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BackupFormat {
+    Auto,
+    Etcd,
 }
 
 /// A reason for which a backup is refused unless its `spec.accept` lists it.

@@ -81,6 +81,11 @@ pub struct KvorumBackupScheduleSpec {
     /// Where to store the backups and the archive. After a change, the old store is left as it is.
     pub store: BackupStore,
 
+    /// Format of new backups. `Auto`, the default, stores packed backups from feature level 5. `Etcd` stores etcd snapshots,
+    /// which cost more CPU and memory, but which `zstd -d` unpacks without `kvorumctl`. A change restarts the archiver.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub format: Option<crate::BackupFormat>,
+
     /// Deletes older backups and archived changes from the store after each verified backup. By default
     /// nothing is deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -144,6 +149,7 @@ impl KvorumBackupScheduleSpec {
         KvorumBackupSpec {
             cluster_name: self.cluster_name.clone(),
             store: self.store.clone(),
+            format: self.format,
             schedule_name: None,
             retention: None,
             accept: Vec::from_iter(allows_plaintext.then_some(BackupRisk::Plaintext)),

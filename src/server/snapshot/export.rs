@@ -24,7 +24,7 @@ impl<'a> Export<'a> {
             state.visit_blank_records(&mut |record, value_len| {
                 writer.put_blank(&row_key(record), record.body.len() + value_len)
             })?;
-            finish_buckets(state, writer)
+            finish_buckets(state, state.is_compaction_finished(), writer)
         })?;
         Ok(Self { state, layout })
     }
@@ -39,7 +39,7 @@ impl<'a> Export<'a> {
         let mut hashing = HashingWriter { out, digest: Context::new(&SHA256) };
         self.layout.write(&mut hashing, &|writer| {
             self.state.visit_records(&mut |record| writer.put(&row_key(record), record.body))?;
-            finish_buckets(self.state, writer)
+            finish_buckets(self.state, self.state.is_compaction_finished(), writer)
         })?;
         hashing.flush()?;
         let checksum = hashing.digest.finish();
@@ -52,8 +52,25 @@ fn row_key(record: StoredRecord<'_>) -> Vec<u8> {
     schema::encode_revision(record.main, record.sub, record.is_tombstone)
 }
 
+/// The buckets that [`finish_buckets`] writes, in its order.
+pub(crate) const OTHER_BUCKETS: [&str; 9] = [
+    bucket::LEASE,
+    bucket::ALARM,
+    bucket::AUTH,
+    bucket::AUTH_USERS,
+    bucket::AUTH_ROLES,
+    bucket::MEMBERS,
+    bucket::MEMBERS_REMOVED,
+    bucket::CLUSTER,
+    bucket::META,
+];
+
 /// Ends the bucket of the records, and writes all others. `StreamValidator` expects the leases next.
-fn finish_buckets(state: &Checkpoint, writer: &mut Writer<'_>) -> io::Result<()> {
+pub(crate) fn finish_buckets(
+    state: &Checkpoint,
+    is_compaction_finished: bool,
+    writer: &mut Writer<'_>,
+) -> io::Result<()> {
     writer.finish_bucket(bucket::KEY)?;
     // Unless lease checkpoints are enabled, etcd would renew a lease only to its stored remaining TTL.
     let leases = state.lease_ttls().map(|(id, ttl)| LeaseRow { id: id.0, ttl, remaining_ttl: 0 });
@@ -64,7 +81,7 @@ fn finish_buckets(state: &Checkpoint, writer: &mut Writer<'_>) -> io::Result<()>
     write_members(state, writer)?;
     // etcd sets the cluster version after its first election. A stored one would keep older releases from starting.
     writer.finish_bucket(bucket::CLUSTER)?;
-    write_meta(state, writer)
+    write_meta(state, is_compaction_finished, writer)
 }
 
 fn write_auth(state: &Checkpoint, writer: &mut Writer<'_>) -> io::Result<()> {
@@ -90,7 +107,7 @@ fn write_members(state: &Checkpoint, writer: &mut Writer<'_>) -> io::Result<()> 
     write_bucket(writer, bucket::MEMBERS_REMOVED, removed)
 }
 
-fn write_meta(state: &Checkpoint, writer: &mut Writer<'_>) -> io::Result<()> {
+fn write_meta(state: &Checkpoint, is_compaction_finished: bool, writer: &mut Writer<'_>) -> io::Result<()> {
     let (index, term) = state.position();
     let conf_state = serde_json::json!({
         "voters": state.members().voters().map(|member| member.id).collect::<Vec<_>>(),
@@ -106,9 +123,7 @@ fn write_meta(state: &Checkpoint, writer: &mut Writer<'_>) -> io::Result<()> {
     if state.compacted_revision() >= Revision(0) {
         let compacted = schema::encode_revision(state.compacted_revision(), 0, false);
         // etcd resumes a compaction that is scheduled but not finished.
-        rows.extend(
-            state.is_compaction_finished().then(|| (setting::FINISHED_COMPACTION, compacted.clone())),
-        );
+        rows.extend(is_compaction_finished.then(|| (setting::FINISHED_COMPACTION, compacted.clone())));
         rows.push((setting::SCHEDULED_COMPACTION, compacted));
     }
     write_bucket(writer, bucket::META, rows)

@@ -2,7 +2,7 @@
 //!
 //! `bbolt` reads and writes the container, and `schema` defines etcd's buckets. [`Export`] streams the replicated
 //! state as a snapshot, and [`load`] reads it back. [`etcd_wal`] reads enough of etcd's WAL to decide whether a
-//! database is up to date. All functions block.
+//! database is up to date. [`packed`] is Kvorum's own format for backups, and converts to etcd's. All functions block.
 
 mod bbolt;
 mod error;
@@ -11,6 +11,7 @@ pub mod etcd_wal;
 mod export;
 mod file;
 mod import;
+pub mod packed;
 mod schema;
 mod source;
 mod status;
@@ -28,7 +29,7 @@ pub use schema::STORAGE_VERSION;
 pub use source::Source;
 pub use status::Status;
 pub use status::read as read_status;
-pub use stream::{RecordStream, StreamValidator};
+pub use stream::StreamValidator;
 
 /// Receives the bytes processed so far and the total.
 pub type Progress<'a> = &'a (dyn Fn(u64, u64) + Sync);

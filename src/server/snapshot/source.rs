@@ -30,6 +30,14 @@ impl Source for &[u8] {
     }
 }
 
+/// The first bytes of a packed backup.
+pub(crate) const PACKED_MAGIC: &[u8; 8] = b"KVORUMBK";
+
+pub(crate) fn is_packed(source: &dyn Source) -> bool {
+    let mut start = [0; PACKED_MAGIC.len()];
+    source.read_exact_at(&mut start, 0).is_ok() && start == *PACKED_MAGIC
+}
+
 pub(crate) struct FileSource {
     file: Arc<dyn File>,
     size: u64,

@@ -19,41 +19,10 @@ const CHUNK_BYTES: usize = if cfg!(test) { 256 } else { 1 << 20 };
 /// The main revision, the sub revision, the tombstone flag and the length of the body.
 const RECORD_HEADER_BYTES: usize = 8 + 4 + 1 + 4;
 
-/// Does what [`scan`](crate::scan) does for a file. It does not verify the checksum.
-pub struct RecordStream {
-    pages: PageStream,
-    last_revision: i64,
-}
-
-impl RecordStream {
-    /// Returns `None` if the snapshot that begins with `start` needs random access, as those of etcd do.
-    pub fn open(start: &[u8; META_PAGES_BYTES]) -> Option<Self> {
-        let is_lease_id = |key: &[u8]| key.len() == size_of::<i64>();
-        Some(Self { pages: PageStream::open(start, is_lease_id)?, last_revision: 0 })
-    }
-
-    /// Takes the next bytes. The visited records are the snapshot's only if every call and [`Self::finish`] succeed.
-    pub fn push(
-        &mut self,
-        bytes: &[u8],
-        mut visit: impl FnMut(StoredRecord<'_>) -> Result<(), Error>,
-    ) -> Result<(), Error> {
-        self.pages.push(bytes, &mut |key, value| {
-            let record = schema::decode_record(key, value).ok_or_else(|| invalid_row(bucket::KEY, key))?;
-            self.last_revision = self.last_revision.max(record.main.0);
-            visit(record)
-        })
-    }
-
-    pub fn finish(self) -> Result<Summary, Error> {
-        let summary = scan_records(&self.pages.finish(bucket::KEY)?, |_| Ok(()), &|_, _| {})?;
-        Ok(Summary { revision: summary.revision.max(self.last_revision), ..summary })
-    }
-}
-
 /// Does what [`validate`](crate::validate) does for a file. It does not verify the checksum.
 pub struct StreamValidator {
-    stream: RecordStream,
+    pages: PageStream,
+    last_revision: i64,
     records: PendingRecords,
 }
 
@@ -63,7 +32,12 @@ impl StreamValidator {
 
     /// Returns `None` if the snapshot that begins with `start` needs random access, as those of etcd do.
     pub fn open(start: &[u8; META_PAGES_BYTES]) -> Option<Self> {
-        Some(Self { stream: RecordStream::open(start)?, records: PendingRecords::default() })
+        let is_lease_id = |key: &[u8]| key.len() == size_of::<i64>();
+        Some(Self {
+            pages: PageStream::open(start, is_lease_id)?,
+            last_revision: 0,
+            records: PendingRecords::default(),
+        })
     }
 
     /// Takes the next bytes. The visited records are valid only if every call and [`Self::finish`] succeed.
@@ -72,7 +46,9 @@ impl StreamValidator {
         bytes: &[u8],
         mut visit: impl FnMut(StoredRecord<'_>, &KeyValue),
     ) -> Result<(), Error> {
-        self.stream.push(bytes, |record| {
+        self.pages.push(bytes, &mut |key, value| {
+            let record = schema::decode_record(key, value).ok_or_else(|| invalid_row(bucket::KEY, key))?;
+            self.last_revision = self.last_revision.max(record.main.0);
             let pair = decode_without_value(record)?;
             visit(record, &pair);
             self.records.push(StoredRecord { body: &pair.encode_to_vec(), ..record });
@@ -81,10 +57,10 @@ impl StreamValidator {
     }
 
     pub fn finish(self) -> Result<Summary, Error> {
-        let summary = self.stream.finish()?;
+        let summary = scan_records(&self.pages.finish(bucket::KEY)?, |_| Ok(()), &|_, _| {})?;
         let mut image = ImageBuilder::new(Revision(summary.compacted)).map_err(Error::Damaged)?;
         self.records.drain(|record| image.push(record).map_err(Error::Damaged))?;
-        Ok(summary)
+        Ok(Summary { revision: summary.revision.max(self.last_revision), ..summary })
     }
 }
 

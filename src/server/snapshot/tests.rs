@@ -53,11 +53,20 @@ fn import(file: &[u8], bump: u64) -> Result<Snapshot, Error> {
     load(&file, bump, &|_, _| {})
 }
 
-/// Restores the snapshot into a state machine, as a starting member does, and saves it from there.
-fn export(snapshot: Snapshot) -> Vec<u8> {
-    let (mut checkpoint, mut applier, mut file) = (Vec::new(), Applier::new(), Vec::new());
+/// Restores the snapshot into a state machine, as a starting member does.
+fn start(snapshot: Snapshot) -> Applier {
+    let (mut checkpoint, mut applier) = (Vec::new(), Applier::new());
     snapshot.image.into_checkpoint(LogIndex(2), Term(1), Vec::new()).write_to(&mut checkpoint).unwrap();
     applier.restore(&mut checkpoint.as_slice()).unwrap();
+    applier
+}
+
+fn export(snapshot: Snapshot) -> Vec<u8> {
+    export_from(&start(snapshot))
+}
+
+fn export_from(applier: &Applier) -> Vec<u8> {
+    let mut file = Vec::new();
     Export::new(&applier.checkpoint()).unwrap().write_to(&mut file).unwrap();
     file
 }
@@ -276,5 +285,57 @@ fn a_stream_accepts_no_damage_that_its_file_shows() {
             Err(error) => assert!(!matches!(error, Error::Io(_)), "offset {offset}: {error}"),
         }
         file[offset] ^= bit;
+    }
+}
+
+fn pack(applier: &Applier) -> Vec<Vec<u8>> {
+    let mut pack = packed::Pack::new(applier.state().start_packing().unwrap()).unwrap();
+    std::iter::from_fn(|| pack.next_piece().unwrap().map(Vec::from)).collect()
+}
+
+fn convert(backup: &[u8]) -> Result<Vec<u8>, Error> {
+    let mut file = std::io::Cursor::new(Vec::new());
+    packed::convert(backup, &mut file).map(|()| file.into_inner())
+}
+
+#[test]
+fn a_packed_backup_converts_to_the_snapshot_of_its_member() {
+    let auth = (bucket::AUTH, setting::AUTH_ENABLED.into(), vec![1]);
+    for (count, bump) in [(0, 0), (1, 0), (50, 0), (50, 100)] {
+        let others = vec![lease(7), auth.clone(), compaction(setting::SCHEDULED_COMPACTION, count / 5)];
+        let file = database(&[versions(count), vec![put("b", 60, 60, 1), delete("b", 61)], others].concat());
+        let applier = start(import(&file, bump).unwrap());
+        let backup = pack(&applier).concat();
+        applier.state().store().finish_compaction();
+        assert!(convert(&backup).unwrap() == export_from(&applier), "{count} versions");
+        assert!(matches!(import(&backup, 0), Err(Error::Packed)));
+    }
+    assert!(convert(&pack(&Applier::new()).concat()).unwrap() == export_from(&Applier::new()));
+}
+
+#[test]
+fn a_packed_backup_shows_any_damage() {
+    let read = |backup: &[u8]| {
+        let mut reader = packed::Reader::open(backup)?;
+        while reader.next_record()?.is_some() {}
+        Ok::<_, Error>(())
+    };
+    let pieces = pack(&start(import(&database(&history()), 0).unwrap()));
+    let mut backup = pieces.concat();
+    read(&backup).unwrap();
+    // Most of the header is the padding of its pages.
+    let offsets =
+        (0..100).chain((100..pieces[0].len()).step_by(997)).chain(pieces[0].len() - 4..backup.len());
+    for offset in offsets {
+        assert!(matches!(read(&backup[..offset]), Err(Error::Truncated { .. })), "length {offset}");
+        backup[offset] ^= 0x10;
+        assert!(read(&backup).is_err(), "offset {offset}");
+        backup[offset] ^= 0x10;
+    }
+    for order in [&[0, 2][..], &[0, 1, 1, 2], &[0, 1, 2, 2]] {
+        assert!(
+            read(&Vec::from_iter(order.iter().flat_map(|index| pieces[*index].clone()))).is_err(),
+            "{order:?}"
+        );
     }
 }

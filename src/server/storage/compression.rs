@@ -146,6 +146,18 @@ pub fn pack<'a>(data: &'a [u8], values: impl IntoIterator<Item = &'a [u8]>) -> O
     })
 }
 
+/// Packs data of which one value of `len` bytes is a frame already. Returns `None` if [`unpack`] would refuse the size.
+pub fn pack_frame(before: &[u8], len: usize, frame: &[u8], after: &[u8]) -> Option<Vec<u8>> {
+    if before.len() + len + after.len() > PLAIN_BYTES_MAX {
+        return None;
+    }
+    let mut packed = Vec::with_capacity(before.len() + frame.len() + after.len() + 3 * size_of::<[u32; 2]>());
+    put_part(&mut packed, before.len(), before);
+    put_part(&mut packed, len, frame);
+    put_part(&mut packed, after.len(), after);
+    Some(packed)
+}
+
 fn put_part(packed: &mut Vec<u8>, len: usize, stored: &[u8]) {
     if len > 0 {
         packed.put_u32_le(len as u32);

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use futures::{FutureExt, StreamExt};
 use http::uri::PathAndQuery;
-use kvorum_proto::{etcdserverpb as pb, v3electionpb};
+use kvorum_proto::{etcdserverpb as pb, kvorumpb, v3electionpb};
 use prost::Message;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
@@ -67,6 +67,12 @@ impl Client {
     /// Streams one member's snapshot. The call timeout applies only to connecting.
     pub async fn snapshot(&self) -> Result<ResponseStream<pb::SnapshotResponse>, Error> {
         self.server_stream("/etcdserverpb.Maintenance/Snapshot", &pb::SnapshotRequest {}).await
+    }
+
+    /// Streams one member's packed backup. The call timeout applies only to connecting.
+    #[doc(hidden)]
+    pub async fn pack(&self) -> Result<ResponseStream<pb::SnapshotResponse>, Error> {
+        self.server_stream("/kvorumpb.Backup/Pack", &kvorumpb::PackRequest {}).await
     }
 
     /// Streams a range in parts, for one that does not fit in memory. The call timeout applies only to connecting.

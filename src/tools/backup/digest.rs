@@ -18,7 +18,7 @@ use crate::member::{Member, cluster_error};
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns `None` if the revision has been compacted.
-pub(crate) async fn read(client: &Client, revision: i64) -> Result<Option<KeyDigest>> {
+pub(crate) async fn read(client: &Client, revision: i64, mut hasher: Hasher) -> Result<Option<KeyDigest>> {
     let request = RangeRequest { key: ZERO, range_end: ZERO, revision, ..Default::default() };
     let stalled = |_| {
         Reason::ClusterUnavailable.error(format!("the cluster sent no keys for {STALL_TIMEOUT:?}; retry"))
@@ -27,7 +27,6 @@ pub(crate) async fn read(client: &Client, revision: i64) -> Result<Option<KeyDig
         Ok(parts) => parts,
         Err(error) => return classify(error),
     };
-    let mut hasher = Hasher::new();
     while let Some(part) = timeout(STALL_TIMEOUT, parts.next()).await.map_err(stalled)? {
         match part {
             Ok(part) => part.range_response.iter().flat_map(|range| &range.kvs).for_each(|kv| hasher.add(kv)),
@@ -46,7 +45,7 @@ fn classify(error: Error) -> Result<Option<KeyDigest>> {
     }
 }
 
-/// A digest that is being read for a backup's manifest. A failure to read it does not fail the backup.
+/// A digest that is being read for the manifest of a backup in etcd's format. A failure to read it does not fail the backup.
 pub(crate) struct PendingDigest {
     revision: i64,
     task: Option<AbortOnDropHandle<Result<Option<KeyDigest>>>>,
@@ -56,8 +55,11 @@ impl PendingDigest {
     /// Reads nothing from a cluster without an incarnation, because no drill would trust the result.
     pub(crate) fn start(member: &Member, revision: i64) -> Self {
         let client = member.client.clone();
-        let task = (revision > 0 && !member.timeline.incarnation.is_empty())
-            .then(|| AbortOnDropHandle::new(tokio::spawn(async move { read(&client, revision).await })));
+        let task = (revision > 0 && !member.timeline.incarnation.is_empty()).then(|| {
+            AbortOnDropHandle::new(tokio::spawn(
+                async move { read(&client, revision, Hasher::ordered()).await },
+            ))
+        });
         Self { revision, task }
     }
 

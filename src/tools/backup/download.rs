@@ -20,30 +20,46 @@ use crate::store::{Object, Store};
 const AGE_START: u8 = b'a';
 const ARMOR_START: u8 = b'-';
 
-/// Writes a backup's plain snapshot to `output`, and checks it against the manifest.
-pub(crate) async fn read_backup<W: Write + Send + 'static>(
+/// Writes the etcd snapshot of a backup that is not packed to `output`, and checks it against the manifest.
+pub(crate) async fn read_snapshot<W: Write + Send + 'static>(
     store: &Store,
     manifest: &Manifest,
     output: W,
     progress: &Progress,
 ) -> Result<W> {
+    let path = manifest.snapshot_path();
+    let copy = move |input: &mut dyn Read| {
+        let mut output = ChecksumWriter::new(output);
+        copy_unpacked(&path, input, &mut output)?;
+        output.finish(&path)
+    };
+    let ((output, _, checksum), sha256) = read_object(store, manifest, "Downloading", progress, copy).await?;
+    check_sha256(manifest, &sha256.unwrap_or(checksum)).map(|()| output)
+}
+
+/// Passes a backup's decrypted and decompressed object to `consume`. Also returns the SHA-256 of the stored bytes that
+/// were read, if the manifest has that hash.
+pub(crate) async fn read_object<T: Send + 'static>(
+    store: &Store,
+    manifest: &Manifest,
+    stage: &'static str,
+    progress: &Progress,
+    consume: impl FnOnce(&mut dyn Read) -> Result<T> + Send + 'static,
+) -> Result<(T, Option<String>)> {
     let (path, identities) = (manifest.snapshot_path(), &store.keys.identities);
     manifest.check_decryptable(identities)?;
-    let mut ciphertext = manifest.is_encrypted().then(|| Context::new(&SHA256));
+    let mut stored = manifest.hashes_object().then(|| Context::new(&SHA256));
     let input = open(store, manifest, &path).await?.inspect_ok(|chunk| {
-        ciphertext.iter_mut().for_each(|digest| digest.update(chunk));
+        stored.iter_mut().for_each(|digest| digest.update(chunk));
     });
-    let report = |done| progress("Downloading", done, manifest.info.size_bytes);
-    let output = match unpack(&path, input, identities, ChecksumWriter::new(output), report).await {
+    let report = |done| progress(stage, done, manifest.info.size_bytes);
+    match unpack_with(&path, input, identities, report, consume).await {
         // The manifest has shown that a key is right.
         Err(error) if error.reason == Reason::InvalidArgument => {
-            return Err(damaged(&path, "its age header does not match the manifest's recipients"));
+            Err(damaged(&path, "its age header does not match the manifest's recipients"))
         }
-        output => output?,
-    };
-    let (output, _, checksum) = output.finish(&path)?;
-    let sha256 = ciphertext.map_or(checksum, |digest| hex::encode(digest.finish()));
-    check_sha256(manifest, &sha256).map(|()| output)
+        output => Ok((output?, stored.map(|digest| hex::encode(digest.finish())))),
+    }
 }
 
 pub(crate) fn check_sha256(manifest: &Manifest, sha256: &str) -> Result<()> {
@@ -53,14 +69,14 @@ pub(crate) fn check_sha256(manifest: &Manifest, sha256: &str) -> Result<()> {
     Ok(())
 }
 
-/// Reads a snapshot as it is stored. Returns its SHA-256 if it is encrypted, and its CRC-32.
+/// Reads a snapshot as it is stored. Returns its SHA-256 if the manifest has that hash, and its CRC-32.
 pub(crate) async fn hash_stored(
     store: &Store,
     manifest: &Manifest,
     progress: &Progress,
 ) -> Result<(Option<String>, u32)> {
     let (path, size, progress) = (manifest.snapshot_path(), manifest.info.size_bytes, progress.clone());
-    let mut digest = manifest.is_encrypted().then(|| Context::new(&SHA256));
+    let mut digest = manifest.hashes_object().then(|| Context::new(&SHA256));
     pipe(open(store, manifest, &path).await?, move |mut input| {
         let (mut crc, mut done) = (Crc::new(), 0);
         while let Some(chunk) = input.next_chunk() {
@@ -90,6 +106,18 @@ pub(crate) async fn unpack<W: Write + Send + 'static>(
     mut output: W,
     progress: impl Fn(u64),
 ) -> Result<W> {
+    let owned_name = name.to_owned();
+    let copy = move |input: &mut dyn Read| copy_unpacked(&owned_name, input, &mut output).map(|()| output);
+    unpack_with(name, input, identities, progress, copy).await
+}
+
+async fn unpack_with<T: Send + 'static>(
+    name: &str,
+    input: impl Stream<Item = Result<Bytes>>,
+    identities: &Identities,
+    progress: impl Fn(u64),
+    consume: impl FnOnce(&mut dyn Read) -> Result<T> + Send + 'static,
+) -> Result<T> {
     let (name, identities, mut done) = (name.to_owned(), identities.clone(), 0);
     let input = input.inspect_ok(|chunk| {
         done += chunk.len() as u64;
@@ -105,7 +133,7 @@ pub(crate) async fn unpack<W: Write + Send + 'static>(
             Some(ARMOR_START) => decrypt(Box::new(ArmoredReader::new(input)))?,
             _ => decoder(input),
         };
-        copy_unpacked(&name, input.map_err(|error| damaged(&name, error))?, &mut output).map(|()| output)
+        consume(&mut input.map_err(|error| damaged(&name, error))?)
     })
     .await
 }
@@ -133,7 +161,7 @@ fn decoder(mut input: impl BufRead + 'static) -> io::Result<Box<dyn Read>> {
 }
 
 pub(crate) fn copy_failed(name: &str, error: &io::Error) -> TransferError {
-    // A writer that scans or loads the snapshot has its own errors.
+    // A writer that scans the snapshot has its own errors.
     if let Some(error) = error.get_ref().and_then(|error| error.downcast_ref::<TransferError>()) {
         return error.clone();
     }

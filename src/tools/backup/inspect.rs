@@ -22,9 +22,10 @@ use crate::restore::plan::Plan;
 use crate::restore::withheld::{self, Purpose};
 use crate::restore::{Planned, Preview, Selection, access, preview, served};
 use crate::scanner::check_backup;
+use crate::snapshot_file::write_snapshot;
 use crate::store::Store;
 use crate::succession::Question;
-use crate::{download, drilled_keys, plaintext, segments};
+use crate::{drilled_keys, plaintext, segments};
 
 /// Limits the warning about withheld objects, so that it does not displace the histories.
 const WITHHELD_NAMES_MAX: usize = 8;
@@ -350,7 +351,7 @@ pub async fn fetch(
     let risks = [access::assess_file(&catalog, manifest), withheld::assess(&skipped, &plan)?];
     accepted.require_all(risks.into_iter().flatten())?;
     let file = tempfile::Builder::new().suffix(".part").tempfile_in(directory).map_err(failed)?;
-    download::read_backup(store, manifest, file.reopen().map_err(failed)?, progress).await?;
+    write_snapshot(store, manifest, file.reopen().map_err(failed)?, progress).await?;
     file.as_file().sync_all().map_err(failed)?;
     file.persist(output).map_err(|error| failed(error.error))?;
     File::open(directory).and_then(|directory| directory.sync_all()).map_err(failed)?;

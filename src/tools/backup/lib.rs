@@ -17,7 +17,9 @@ mod store;
 mod segments;
 mod download;
 mod zip;
+mod packed;
 mod snapshot_file;
+mod base;
 mod scanner;
 mod catalog;
 mod legacy;
@@ -49,7 +51,7 @@ pub use restore::plan::Target;
 pub use restore::{Bump, RestoreOptions, RestoreSource, Selection, restore};
 pub use retention::single::{DeleteOptions, delete_backup};
 pub use retention::{PruneOptions, Pruned, Retention, delete_history, prune};
-pub use save::{SaveOptions, Saved, save};
+pub use save::{Format, SaveOptions, Saved, save};
 pub use store::{Store, StoreConfig};
 pub use succession::Place;
 

@@ -18,7 +18,7 @@ pub(crate) async fn pipe<T: Send + 'static>(
     input: impl Stream<Item = Result<Bytes>>,
     consume: impl FnOnce(Reader) -> Result<T> + Send + 'static,
 ) -> Result<T> {
-    let (sender, chunks) = mpsc::channel(QUEUED_CHUNKS);
+    let (sender, reader) = channel();
     let produce = async move {
         let mut input = pin!(input);
         while let Some(chunk) = input.try_next().await? {
@@ -28,8 +28,14 @@ pub(crate) async fn pipe<T: Send + 'static>(
         }
         Ok(())
     };
-    let consume = blocking(move || consume(Reader { chunks, batch: Vec::new(), current: Bytes::new() }));
+    let consume = blocking(move || consume(reader));
     tokio::try_join!(produce, consume).map(|((), output)| output)
+}
+
+/// The reader ends when the sender is dropped.
+pub(crate) fn channel() -> (mpsc::Sender<Bytes>, Reader) {
+    let (sender, chunks) = mpsc::channel(QUEUED_CHUNKS);
+    (sender, Reader { chunks, batch: Vec::new(), current: Bytes::new() })
 }
 
 pub(crate) fn read_file(file: std::fs::File) -> impl Stream<Item = io::Result<Bytes>> {

@@ -4,7 +4,7 @@
 //! back, and retention sees no backup that is newer than the one that it protects.
 //!
 //! The plain snapshot is checked during the upload, and the stored object is then compared with what was sent. So a
-//! save neither decompresses nor needs a private key.
+//! save needs no private key.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -18,26 +18,42 @@ use serde::Serialize;
 
 use crate::catalog::withheld::is_withheld;
 use crate::catalog::{Backup, Catalog, infer};
-use crate::download::{self, ChecksumWriter};
+use crate::download;
 use crate::error::Result;
 use crate::format::layout::{self, Encryption, Manifest, Samples};
 use crate::format::role::Role;
-use crate::format::samples::{Sampler, Scan};
+use crate::format::samples::Sampler;
 use crate::format::tenants::Table;
 use crate::format::{key_digest, tenants};
 use crate::history::identify::{Identity, Source};
 use crate::history::{Histories, enter, evidence};
 use crate::member::{Member, read_tenant_limits};
+use crate::pipe::{Reader, pipe};
 use crate::progress::{Progress, silent};
-use crate::retention::{Pruning, Retention, Scope};
-use crate::scanner::{Scanner, check_backup};
+use crate::retention::{ACTIVE_CHAIN_AGE, Pruning, Retention, Scope};
+use crate::scanner::{Checked, Received, check_backup};
 use crate::store::Store;
 use crate::succession::Place;
 use crate::upload::{discard_snapshot, open_snapshot, upload_snapshot};
 use crate::{drilled_keys, plaintext, rules};
 
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Format {
+    /// A packed backup from feature level 5, and otherwise etcd's format.
+    #[default]
+    Auto,
+    Etcd,
+}
+
+impl Format {
+    pub(crate) fn packs(self, member: &Member) -> bool {
+        self == Self::Auto && member.has_rules
+    }
+}
+
 #[derive(Clone, Debug, Default)]
 pub struct SaveOptions {
+    pub format: Format,
     /// Generated from the time by default.
     pub name: Option<String>,
     pub schedule: Option<String>,
@@ -47,6 +63,8 @@ pub struct SaveOptions {
     pub adopt: bool,
     /// The backup is an archive's base for new access rules, tenant limits or recipients. It displaces no scheduled backup.
     pub for_auth_change: bool,
+    /// The chain that is waiting for this backup.
+    pub first_base_of: Option<String>,
     pub retention: Option<Retention>,
     pub accepted: Accepted,
     /// Set if an operator runs the cluster.
@@ -242,7 +260,7 @@ impl Save<'_> {
             // An unusable directory then costs the cluster no snapshot.
             ScratchFile::create(&self.options.scratch_dir)?;
         }
-        let mut manifest = self.new_manifest(&member).await?;
+        let mut manifest = self.new_manifest(&member, self.packs(&member, catalog.as_deref())).await?;
         let source = self.source(&member);
         // Corrupt records would start a new history, so the incarnation decides alone.
         let is_comparable = manifest.info.suspect.is_none() || manifest.incarnation.is_empty();
@@ -253,12 +271,13 @@ impl Save<'_> {
             _ => BTreeMap::new(),
         };
         let (rules, limits) = read_settings(&member).await;
-        let checks = ChecksumWriter::new(self.new_scanner(&samples));
-        let sent = upload_snapshot(&member, self.store, &mut manifest, checks, self.progress).await?;
-        let (key_digest, scan) = (sent.digest, self.verify_upload(sent.copy, sent.crc, &mut manifest).await);
-        let scan = match scan.and_then(|scan| check_caught_up(scan.revision, source.revision).map(|()| scan))
+        let check = self.new_check(&manifest, &samples);
+        let sent = upload_snapshot(&member, self.store, &mut manifest, check, self.progress).await?;
+        let checked = self.verify_upload(sent.checked, sent.crc, &mut manifest).await;
+        let Checked { scan, mut key_digest, .. } = match checked
+            .and_then(|found| check_caught_up(found.scan.revision, source.revision).map(|()| found))
         {
-            Ok(scan) => scan,
+            Ok(checked) => checked,
             Err(error) => {
                 discard_snapshot(self.store, &manifest).await;
                 return Err(error);
@@ -274,6 +293,7 @@ impl Save<'_> {
         (manifest.min_revision, manifest.info.revision) = (scan.revision, scan.revision);
         (manifest.samples, manifest.auth) = (Some(scan.samples), Some(scan.auth));
         manifest.for_auth_change = self.options.for_auth_change;
+        manifest.first_base_of.clone_from(&self.options.first_base_of);
         if let Some(Place { owner, site }) = self.options.place.clone() {
             (manifest.owner, manifest.site) = (Some(owner), site);
         }
@@ -290,7 +310,10 @@ impl Save<'_> {
                     rules::write(self.store, catalog, &manifest.info.history, &rules).await.is_ok();
             }
         }
-        if let Some(key_digest) = key_digest.finish(scan.revision).await {
+        if let Some(pending) = sent.digest {
+            key_digest = pending.finish(scan.revision).await;
+        }
+        if let Some(key_digest) = key_digest {
             key_digest::record(&mut manifest, key_digest, &self.store.keys);
         }
         if let Some(limits) = limits {
@@ -321,34 +344,53 @@ impl Save<'_> {
         }
     }
 
-    fn new_scanner(&self, expected: &BTreeMap<String, Samples>) -> Scanner {
-        Scanner::new(Sampler::new(expected.values(), &self.store.keys), &self.options.scratch_dir)
+    /// Kvorum 0.7 would prune the segments after a base that it cannot see. So a schedule keeps etcd's format while its
+    /// archiver writes a chain that 0.7 can read.
+    fn packs(&self, member: &Member, catalog: Option<&Catalog>) -> bool {
+        let chains = catalog.into_iter().flat_map(Catalog::all_chains);
+        let own = chains.filter(|chain| Some(&chain.header.schedule) == self.options.schedule.as_ref());
+        let has_old_archiver = own.max_by_key(|chain| chain.header.start_time).is_some_and(|chain| {
+            !chain.header.packed
+                && chain.header.timeline.may_equal(&member.timeline)
+                && chain.end_time() > Timestamp::now() - ACTIVE_CHAIN_AGE
+        });
+        self.options.format.packs(member) && !has_old_archiver
+    }
+
+    fn new_check(
+        &self,
+        manifest: &Manifest,
+        expected: &BTreeMap<String, Samples>,
+    ) -> impl FnOnce(Reader) -> Result<Received> + use<> {
+        let sampler = Sampler::new(expected.values(), &self.store.keys);
+        let (path, is_packed, scratch) =
+            (manifest.snapshot_path(), manifest.packed, self.options.scratch_dir.clone());
+        move |input| Received::read(&path, is_packed, input, sampler, &scratch)
     }
 
     /// Checks the plain snapshot and the stored object, and records what it found.
     async fn verify_upload(
         &self,
-        plaintext: ChecksumWriter<Scanner>,
+        received: Received,
         sent_crc: u32,
         manifest: &mut Manifest,
-    ) -> Result<Scan> {
+    ) -> Result<Checked> {
         let (path, silent) = (manifest.snapshot_path(), silent());
-        let (mut scanner, size, checksum) = plaintext.finish(&path)?;
-        manifest.dead_records = scanner.take_dead_records().and_then(|dead| dead.encode(&self.store.keys));
-        let (scan, (sha256, crc)) = tokio::try_join!(
-            scanner.finish(&path, &silent),
+        let (checked, (sha256, crc)) = tokio::try_join!(
+            received.finish(&path, &silent),
             download::hash_stored(self.store, manifest, self.progress)
         )?;
         if crc != sent_crc {
             return Err(download::damaged(&path, "the store returned other bytes than were uploaded"));
         }
-        (manifest.info.snapshot_bytes, manifest.info.sha256) = (size, sha256.unwrap_or(checksum));
-        Ok(scan)
+        manifest.info.snapshot_bytes = checked.plain_bytes;
+        manifest.info.sha256 = sha256.or_else(|| checked.checksum.clone()).unwrap_or_default();
+        Ok(checked)
     }
 
-    async fn new_manifest(&self, member: &Member) -> Result<Manifest> {
+    async fn new_manifest(&self, member: &Member, packed: bool) -> Result<Manifest> {
         let (timeline, schedule) = (member.timeline.clone(), self.options.schedule.clone());
-        let snapshot = layout::generate_snapshot_file(schedule.as_deref(), &timeline);
+        let snapshot = layout::generate_snapshot_file(schedule.as_deref(), &timeline, packed);
         let info = BackupInfo {
             name: self.name.clone(),
             schedule,
@@ -358,8 +400,14 @@ impl Save<'_> {
             ..Default::default()
         };
         let request_id = self.request_id.clone();
-        let mut manifest =
-            Manifest { info, snapshot, request_id, incarnation: timeline.incarnation, ..Default::default() };
+        let mut manifest = Manifest {
+            info,
+            snapshot,
+            request_id,
+            packed,
+            incarnation: timeline.incarnation,
+            ..Default::default()
+        };
         if let Some(encryptor) = self.store.keys.encryptor() {
             manifest.snapshot = layout::encrypted_file(&manifest.snapshot);
             manifest.encryption = Some(Encryption::Age);
@@ -379,12 +427,12 @@ impl Save<'_> {
     /// Finds the cluster's history from a snapshot that is not uploaded. Returns `None` if it must not prune.
     async fn identify_locally(&self, catalog: &mut Catalog) -> Result<Option<String>> {
         let (member, scratch) = (Member::choose(self.client).await?, &self.options.scratch_dir);
-        let (source, mut manifest) = (self.source(&member), Manifest::default());
+        let source = self.source(&member);
+        let mut manifest = self.new_manifest(&member, self.options.format.packs(&member)).await?;
         let samples = evidence::read_samples(self.store, catalog, &source, scratch).await;
-        let snapshot = open_snapshot(&member, &mut manifest, silent()).await?;
-        let (identities, scanner) = (&self.store.keys.identities, self.new_scanner(&samples));
-        let scanner = download::unpack("the snapshot", snapshot, identities, scanner, |_| ()).await?;
-        let scan = scanner.finish(&self.name, self.progress).await?;
+        let (_, snapshot) = open_snapshot(&member, &mut manifest, silent()).await?;
+        let received = pipe(snapshot, self.new_check(&manifest, &samples)).await?;
+        let scan = received.finish(&self.name, self.progress).await?.scan;
         let identity = source.identify(catalog, &Histories::of(catalog), &scan, &samples, Timestamp::now());
         let may_prune = check_own_history(catalog, &identity.history, member.away_at.as_deref()).is_ok();
         Ok((manifest.info.suspect.is_none() && may_prune).then_some(identity.history))

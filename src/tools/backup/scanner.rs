@@ -1,30 +1,79 @@
 //! Checks every record of a snapshot as a restore does, and samples them, while the snapshot is transferred.
 //!
-//! The first bytes decide how. A snapshot of Kvorum is scanned as a stream. Any other goes to a scratch file, because
-//! its pages are in no order.
+//! In etcd's format, the first bytes decide how. A snapshot of Kvorum is scanned as a stream. Any other goes to a scratch
+//! file, because its pages are in no order.
 
 use std::fs::File;
-use std::io::{self, Write};
+use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 
+use kvorum_core::transfer::KeyDigest;
 use kvorum_snapshot::{Error, StreamValidator};
 use kvorum_transfer::ScratchFile;
 use kvorum_transfer::load::blocking;
 
-use crate::download::{self, read_backup};
+use crate::download::{self, ChecksumWriter, copy_failed, read_snapshot};
 use crate::encryption::Keys;
 use crate::error::Result;
-use crate::format::dead_records::{DeadRecordFinder, DeadRecords};
+use crate::format::key_digest::Hasher;
 use crate::format::layout::{Manifest, Samples};
 use crate::format::samples::{Sampler, Scan};
+use crate::packed;
+use crate::pipe::Reader;
 use crate::progress::Progress;
-use crate::snapshot_file::{SnapshotFile, finish_scan, scan_failed};
+use crate::snapshot_file::{SnapshotFile, scan_failed};
 use crate::store::Store;
 
-/// Takes a plain snapshot. It does not verify the checksum.
+/// What a member has sent, as far as it could be checked on the way.
+pub(crate) enum Received {
+    Packed(Box<Checked>),
+    Snapshot(Box<ChecksumWriter<Scanner>>),
+}
+
+pub(crate) struct Checked {
+    pub scan: Scan,
+    /// The size without compression.
+    pub plain_bytes: u64,
+    /// An etcd snapshot ends with one.
+    pub checksum: Option<String>,
+    /// A packed backup begins with one.
+    pub key_digest: Option<KeyDigest>,
+}
+
+impl Received {
+    /// It blocks until the input ends.
+    pub(crate) fn read(
+        name: &str,
+        is_packed: bool,
+        mut input: Reader,
+        sampler: Sampler,
+        scratch: &Path,
+    ) -> Result<Self> {
+        if is_packed {
+            let (scan, header, plain_bytes) = packed::scan(name, input, sampler)?;
+            let key_digest = Some(Hasher::Sum(header.current.keys).finish());
+            return Ok(Self::Packed(Checked { scan, plain_bytes, checksum: None, key_digest }.into()));
+        }
+        let mut output = ChecksumWriter::new(Scanner::new(sampler, scratch));
+        while let Some(chunk) = input.next_chunk() {
+            output.write_all(&chunk).map_err(|error| copy_failed(name, &error))?;
+        }
+        Ok(Self::Snapshot(output.into()))
+    }
+
+    pub(crate) async fn finish(self, name: &str, progress: &Progress) -> Result<Checked> {
+        let (scanner, plain_bytes, checksum) = match self {
+            Self::Packed(checked) => return Ok(*checked),
+            Self::Snapshot(output) => output.finish(name)?,
+        };
+        let scan = scanner.finish(name, progress).await?;
+        Ok(Checked { scan, plain_bytes, checksum: Some(checksum), key_digest: None })
+    }
+}
+
+/// Takes a plain etcd snapshot. It does not verify the checksum.
 pub(crate) struct Scanner {
     sampler: Sampler,
-    finder: DeadRecordFinder,
     scratch: PathBuf,
     mode: Mode,
 }
@@ -39,21 +88,11 @@ enum Mode {
 }
 
 impl Scanner {
-    pub(crate) fn new(sampler: Sampler, scratch: &Path) -> Self {
-        Self {
-            sampler,
-            finder: DeadRecordFinder::default(),
-            scratch: scratch.to_owned(),
-            mode: Mode::Undecided(Vec::new()),
-        }
+    fn new(sampler: Sampler, scratch: &Path) -> Self {
+        Self { sampler, scratch: scratch.to_owned(), mode: Mode::Undecided(Vec::new()) }
     }
 
-    /// Ends the search for dead records. Returns `None` for a snapshot that a restore cannot read as a stream.
-    pub(crate) fn take_dead_records(&mut self) -> Option<DeadRecords> {
-        matches!(self.mode, Mode::Stream(_)).then(|| std::mem::take(&mut self.finder).dead)
-    }
-
-    pub(crate) async fn finish(self, name: &str, progress: &Progress) -> Result<Scan> {
+    async fn finish(self, name: &str, progress: &Progress) -> Result<Scan> {
         let summary = match self.mode {
             Mode::File(file) => {
                 return SnapshotFile::from(file).scan_with(name, self.sampler, progress).await;
@@ -65,7 +104,7 @@ impl Scanner {
             }),
             Mode::Failed(error) => Err(error),
         };
-        Ok(finish_scan(self.sampler, &summary.map_err(|error| scan_failed(name, error))?))
+        Ok(self.sampler.finish_with(&summary.map_err(|error| scan_failed(name, error))?))
     }
 }
 
@@ -91,10 +130,7 @@ impl Write for Scanner {
                 }
             }
             Mode::Stream(validator) => {
-                let pushed = validator.push(bytes, |record, pair| {
-                    self.finder.add(&pair.key, record.is_tombstone);
-                    self.sampler.visit(record, pair);
-                });
+                let pushed = validator.push(bytes, |record, pair| self.sampler.visit(record, pair));
                 if let Err(error) = pushed {
                     self.mode = Mode::Failed(error);
                 }
@@ -110,14 +146,14 @@ impl Write for Scanner {
     }
 }
 
-/// Checks a backup without a private key. An encrypted one was scanned when it was saved, so its hash is enough.
+/// Checks a backup without a private key. A packed or encrypted one was scanned when it was saved, so its hash is enough.
 pub(crate) async fn check_backup(
     store: &Store,
     manifest: &Manifest,
     scratch: &Path,
     progress: &Progress,
 ) -> Result<()> {
-    if manifest.is_encrypted() {
+    if manifest.hashes_object() {
         let (sha256, _) = download::hash_stored(store, manifest, progress).await?;
         return download::check_sha256(manifest, &sha256.unwrap_or_default());
     }
@@ -132,6 +168,11 @@ pub(crate) async fn scan_backup(
     scratch: &Path,
     progress: &Progress,
 ) -> Result<Scan> {
-    let scanner = Scanner::new(Sampler::new(expected, &Keys::default()), scratch);
-    read_backup(store, manifest, scanner, progress).await?.finish(&manifest.snapshot_path(), progress).await
+    let sampler = Sampler::new(expected, &Keys::default());
+    if manifest.packed {
+        let scan = move |name: &str, input: &mut dyn Read| packed::scan(name, input, sampler);
+        return Ok(packed::read(store, manifest, "Checking", progress, scan).await?.0);
+    }
+    let scanner = read_snapshot(store, manifest, Scanner::new(sampler, scratch), progress).await?;
+    scanner.finish(&manifest.snapshot_path(), progress).await
 }

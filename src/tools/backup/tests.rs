@@ -301,7 +301,7 @@ fn bases_for_new_access_rules_displace_no_scheduled_backup() {
 #[test]
 fn retention_deletes_only_its_own_abandoned_snapshots() {
     let file = |schedule, at| {
-        (format!("backups/a/{}", generate_snapshot_file(schedule, &Timeline::default())), hour(at))
+        (format!("backups/a/{}", generate_snapshot_file(schedule, &Timeline::default(), true)), hour(at))
     };
     let foreign = ("backups/a/etcd.db.zst".to_owned(), hour(0));
     let unreferenced =

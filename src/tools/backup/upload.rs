@@ -13,50 +13,51 @@ use object_store::MultipartUpload;
 use tokio::sync::mpsc;
 
 use crate::digest::PendingDigest;
-use crate::download::copy_failed;
 use crate::error::Result;
 use crate::format::COMPRESSION_LEVEL;
 use crate::format::layout::Manifest;
 use crate::member::{Member, cluster_error};
-use crate::pipe::{Reader, pipe};
+use crate::pipe::{Reader, channel, pipe};
 use crate::progress::Progress;
 use crate::store::Store;
 
-/// S3 allows 10,000 parts, so a compressed backup can have 78 GiB.
-const PART_BYTES: usize = 8 << 20;
+const PART_BYTES_MIN: usize = 8 << 20;
+/// S3 allows 10,000 parts. The others are for what compression and encryption add to incompressible data.
+const PLANNED_PARTS_MAX: u64 = 9000;
 const CONCURRENT_PARTS: usize = 2;
-const UNCOPIED_CHUNKS_MAX: usize = 16;
 /// Cleanup must not delay the error of an unreachable store for long.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(3);
 
-pub(crate) struct Uploaded<W> {
-    pub copy: W,
-    pub digest: PendingDigest,
+pub(crate) struct Uploaded<T> {
+    pub checked: T,
+    /// Absent for a packed backup.
+    pub digest: Option<PendingDigest>,
     /// The CRC-32 of the bytes that were sent. Unlike a SHA-256, it does not slow the upload.
     pub crc: u32,
 }
 
-/// Uploads a member's snapshot, and records its time and size in the manifest. Also starts to read the member's digest
-/// at the snapshot's revision, before a compaction can remove that. The plain snapshot is also written to `copy`.
-pub(crate) async fn upload_snapshot<W: Write + Send + 'static>(
+/// Uploads a member's snapshot, and records its time and size in the manifest. In etcd's format, it also starts to read the
+/// member's digest at that revision, before a compaction can remove it. `check` reads the plain bytes on another thread.
+pub(crate) async fn upload_snapshot<T: Send + 'static>(
     member: &Member,
     store: &Store,
     manifest: &mut Manifest,
-    copy: W,
+    check: impl FnOnce(Reader) -> Result<T> + Send + 'static,
     progress: &Progress,
-) -> Result<Uploaded<W>> {
+) -> Result<Uploaded<T>> {
     let path = manifest.snapshot_path();
     // This comes first, so that a failing store costs the cluster no snapshot.
     let mut upload = store.start_upload(&path).await?;
     let transfer = async {
-        let snapshot = open_snapshot(member, manifest, progress.clone()).await?;
-        let digest = PendingDigest::start(member, manifest.info.revision);
-        upload_compressed(snapshot, copy, store, &path, upload.as_mut()).await.map(|sent| (sent, digest))
+        let (total_bytes, snapshot) = open_snapshot(member, manifest, progress.clone()).await?;
+        let digest = (!manifest.packed).then(|| PendingDigest::start(member, manifest.info.revision));
+        let sent = upload_compressed(snapshot, part_bytes(total_bytes), check, store, &path, upload.as_mut());
+        sent.await.map(|sent| (sent, digest))
     };
     match transfer.await {
-        Ok(((size, crc, copy), digest)) => {
+        Ok(((size, crc, checked), digest)) => {
             manifest.info.size_bytes = size;
-            Ok(Uploaded { copy, digest, crc })
+            Ok(Uploaded { checked, digest, crc })
         }
         Err(error) => {
             let _ = tokio::time::timeout(CLEANUP_TIMEOUT, upload.abort()).await;
@@ -65,17 +66,25 @@ pub(crate) async fn upload_snapshot<W: Write + Send + 'static>(
     }
 }
 
+/// Some stores need parts of equal size, so it is chosen at the start, from the size without compression.
+fn part_bytes(total_bytes: u64) -> usize {
+    (total_bytes.div_ceil(PLANNED_PARTS_MAX) as usize).next_multiple_of(1 << 20).max(PART_BYTES_MIN)
+}
+
 pub(crate) async fn discard_snapshot(store: &Store, manifest: &Manifest) {
     let _ = tokio::time::timeout(CLEANUP_TIMEOUT, store.delete([manifest.snapshot_path()])).await;
 }
 
-/// Starts a snapshot, and records its time in the manifest, and its revision if the member states it.
+/// Starts a snapshot in the manifest's format, and records its time there, and its revision if the member states it.
+/// Also returns its size without compression.
 pub(crate) async fn open_snapshot(
     member: &Member,
     manifest: &mut Manifest,
     progress: Progress,
-) -> Result<impl Stream<Item = Result<Bytes>> + use<>> {
-    let mut responses = member.client.snapshot().await.map_err(cluster_error)?;
+) -> Result<(u64, impl Stream<Item = Result<Bytes>> + use<>)> {
+    let client = &member.client;
+    let mut responses =
+        if manifest.packed { client.pack().await } else { client.snapshot().await }.map_err(cluster_error)?;
     let first = responses.next().await.transpose().map_err(cluster_error)?.unwrap_or_default();
     let after = Member::probe(member.client.clone()).await?;
     manifest.leaderships = member.check_continued_by(&after)?;
@@ -85,33 +94,36 @@ pub(crate) async fn open_snapshot(
 
     let total = first.remaining_bytes;
     let rest = stream::unfold(responses, async |mut responses| Some((responses.next().await?, responses)));
-    Ok(stream::iter([Ok(first)]).chain(rest).map_err(cluster_error).map_ok(move |response| {
+    let chunks = stream::iter([Ok(first)]).chain(rest).map_err(cluster_error).map_ok(move |response| {
         progress("Uploading", total.saturating_sub(response.remaining_bytes), total);
         response.blob
-    }))
+    });
+    Ok((total, chunks.try_filter(|chunk| std::future::ready(!chunk.is_empty()))))
 }
 
-/// Returns the size and the CRC-32 of the object, and `copy`. At most four parts are in memory.
-async fn upload_compressed<W: Write + Send + 'static>(
+/// Returns the size and the CRC-32 of the object, and the result of `check`. At most four parts are in memory.
+async fn upload_compressed<T: Send + 'static>(
     snapshot: impl Stream<Item = Result<Bytes>>,
-    mut copy: W,
+    part_bytes: usize,
+    check: impl FnOnce(Reader) -> Result<T> + Send + 'static,
     store: &Store,
     path: &str,
     upload: &mut dyn MultipartUpload,
-) -> Result<(u64, u32, W)> {
+) -> Result<(u64, u32, T)> {
     let recipients = store.keys.encryptor().map(|encryptor| encryptor.recipients.clone());
     let failed = |error| store.error("write", path, &error);
     let (sender, mut parts) = mpsc::channel(1);
     let compression = pipe(snapshot, move |input| {
-        let parts = Parts { sender, part: Vec::new(), size: 0, crc: Crc::new() };
-        let parts = match recipients {
+        let parts = Parts { sender, part_bytes, part: Vec::new(), size: 0, crc: Crc::new() };
+        let (parts, checked) = match recipients {
             Some(recipients) => {
-                let output = recipients.wrap(parts).map_err(compression_failed)?;
-                compress(input, &mut copy, output)?.finish().map_err(compression_failed)?
+                let (output, checked) =
+                    compress(input, check, recipients.wrap(parts).map_err(compression_failed)?)?;
+                (output.finish().map_err(compression_failed)?, checked)
             }
-            None => compress(input, &mut copy, parts)?,
+            None => compress(input, check, parts)?,
         };
-        parts.finish().map(|(size, crc)| (size, crc, copy)).map_err(compression_failed)
+        parts.finish().map(|(size, crc)| (size, crc, checked)).map_err(compression_failed)
     });
     let uploads = stream::poll_fn(|context| parts.poll_recv(context))
         .map(|part| upload.put_part(part.into()))
@@ -122,32 +134,35 @@ async fn upload_compressed<W: Write + Send + 'static>(
     Ok(sent)
 }
 
-/// Writes `copy` on another thread, because it hashes and checks the snapshot.
-fn compress<W: Write>(mut input: Reader, copy: &mut (impl Write + Send), output: W) -> Result<W> {
+fn compress<W: Write, T: Send>(
+    mut input: Reader,
+    check: impl FnOnce(Reader) -> Result<T> + Send,
+    output: W,
+) -> Result<(W, T)> {
     let mut encoder = zstd::Encoder::new(output, COMPRESSION_LEVEL).map_err(compression_failed)?;
-    thread::scope(|scope| -> Result<()> {
-        let (sender, chunks) = std::sync::mpsc::sync_channel::<Bytes>(UNCOPIED_CHUNKS_MAX);
-        let write_copy = move || chunks.into_iter().try_for_each(|chunk| copy.write_all(&chunk));
-        let copying = thread::Builder::new().spawn_scoped(scope, write_copy).map_err(compression_failed)?;
+    let checked = thread::scope(|scope| {
+        let (sender, copy) = channel();
+        let checking =
+            thread::Builder::new().spawn_scoped(scope, || check(copy)).map_err(compression_failed)?;
         while let Some(chunk) = input.next_chunk()
-            && sender.send(chunk.clone()).is_ok()
+            && sender.blocking_send(chunk.clone()).is_ok()
         {
             encoder.write_all(&chunk).map_err(compression_failed)?;
         }
         drop(sender);
-        let copied = copying.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
-        copied.map_err(|error| copy_failed("the snapshot", &error))
+        checking.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     })?;
-    encoder.finish().map_err(compression_failed)
+    Ok((encoder.finish().map_err(compression_failed)?, checked))
 }
 
 fn compression_failed(error: io::Error) -> TransferError {
     Reason::LocalIoError.error(format!("cannot compress: {error}"))
 }
 
-/// Cuts what is written into parts of [`PART_BYTES`].
+/// Cuts what is written into parts.
 struct Parts {
     sender: mpsc::Sender<Vec<u8>>,
+    part_bytes: usize,
     part: Vec<u8>,
     size: u64,
     crc: Crc,
@@ -170,13 +185,13 @@ impl Parts {
 
 impl Write for Parts {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let free = PART_BYTES - self.part.len();
+        let free = self.part_bytes - self.part.len();
         let bytes = &bytes[..bytes.len().min(free)];
         self.part.reserve_exact(free);
         self.part.extend_from_slice(bytes);
         self.crc.update(bytes);
         self.size += bytes.len() as u64;
-        if self.part.len() == PART_BYTES {
+        if self.part.len() == self.part_bytes {
             self.send()?;
         }
         Ok(bytes.len())
@@ -184,5 +199,18 @@ impl Write for Parts {
 
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn incompressible_data_of_any_size_fits_the_parts_of_s3() {
+        assert_eq!([0, 70 << 30].map(part_bytes), [PART_BYTES_MIN; 2]);
+        for total in [78_u64 << 30, 100_000_000_000, 4 << 40] {
+            assert!((total + total / 10).div_ceil(part_bytes(total) as u64) <= 10_000, "{total}");
+        }
     }
 }

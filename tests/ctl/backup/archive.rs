@@ -371,3 +371,29 @@ fn archiving_continues_while_each_member_fails() {
         assert_eq!(keys(&store.restore("restore").await.0, 0).await, keys(&cluster.members[0], 0).await);
     });
 }
+
+#[test]
+fn a_chain_whose_archiver_stopped_before_it_stored_the_history_is_restored_and_resumed() {
+    kvorum_test(LIMIT, async |ctx| {
+        let source = source(ctx).await;
+        let store = Store::directory(ctx).at(&source);
+        let archiver = store.archive("100ms");
+        archiver.reach(1).await;
+        let (chain, _) = archiver.reach(put(&source, "after the base", 10).await).await;
+        archiver.stop().await;
+        let path = store.path(&format!("archive/{chain}/chain.json"));
+        let read_header = || serde_json::from_slice::<serde_json::Value>(&fs::read(&path).unwrap()).unwrap();
+        let mut header = read_header();
+        let history = header.as_object_mut().unwrap().remove("history").unwrap();
+        header["awaitsBase"] = true.into();
+        fs::write(&path, header.to_string()).unwrap();
+
+        assert_eq!(keys(&store.restore("restore").await.0, 0).await, keys(&source, 0).await);
+        let archiver = store.archive("100ms");
+        assert_eq!(archiver.reach(put(&source, "later", 10).await).await.0, chain);
+        until("the header's history", WAIT_TIMEOUT, async || {
+            holds(read_header()["history"] == history, read_header())
+        })
+        .await;
+    });
+}

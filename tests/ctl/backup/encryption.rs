@@ -75,9 +75,13 @@ fn each_private_key_restores_and_so_do_age_zstd_and_etcdutl() {
         fs::copy(snapshot.unwrap(), ctx.dir().join("b.age")).unwrap();
         let sha256 = execute(ctx, "sha256sum", "b.age").await;
         assert_eq!(saved["backup"]["sha256"], sha256[..64]);
+        store.ok(&format!("save --name=etcd --format=etcd{}", encrypt_to(&[&first]))).await;
+        let snapshot =
+            store.files("backups/etcd").into_iter().find(|file| file.extension().unwrap() == "age");
+        fs::copy(snapshot.unwrap(), ctx.dir().join("b.age")).unwrap();
         execute(ctx, tool("age"), "-d -i first.key -o b.db.zst b.age").await;
         execute(ctx, tool("zstd"), "-d b.db.zst").await;
-        store.with_key("first").ok("fetch --output=fetched.db").await;
+        store.with_key("first").ok("fetch b --output=fetched.db").await;
         execute(ctx, "cmp", "b.db fetched.db").await;
         let etcd = prepare(ctx, &etcd());
         let (peer, directory) = (&etcd.peer_url, etcd.data_dir.display());
@@ -135,8 +139,8 @@ fn the_store_has_nothing_that_confirms_a_guess() {
                         .unwrap()
                         .stdout
                 }
-                // This makes Kvorum 0.2 and 0.3 leave the directory alone.
-                "json" => assert_eq!(serde_json::from_slice::<Value>(&bytes).unwrap()["formatVersion"], 2),
+                // This makes earlier releases leave the directory alone.
+                "json" => assert_eq!(serde_json::from_slice::<Value>(&bytes).unwrap()["formatVersion"], 3),
                 "age" => assert!(bytes.starts_with(b"age-encryption.org/v1\n")),
                 _ => continue,
             }
@@ -146,7 +150,13 @@ fn the_store_has_nothing_that_confirms_a_guess() {
                 assert!(!visible.contains(secret), "{} has {secret}", file.display());
             }
         }
-        assert_eq!(read_json(&guess, "../../guess/backups/plain/manifest.json")["formatVersion"], 1);
+        guess.ok("save --name=etcd --format=etcd").await;
+        store.ok(&format!("save --name=etcd --format=etcd{flags}")).await;
+        let version = |path| read_json(&store, path)["formatVersion"].take();
+        assert_eq!(
+            ["../../guess/backups/etcd/manifest.json", "backups/etcd/manifest.json"].map(version),
+            [1, 2]
+        );
     });
 }
 

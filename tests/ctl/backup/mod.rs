@@ -27,6 +27,7 @@ mod streaming;
 mod succession;
 mod undo;
 mod withheld;
+mod zipped;
 
 use std::fs;
 use std::time::Duration;

@@ -30,7 +30,7 @@ fn test_without_cluster(body: impl AsyncFnOnce(&ScriptedS3, Store<'_>)) {
 }
 
 fn is_snapshot_read(request: &Request) -> bool {
-    request.operation == Get && request.key.ends_with(".db.zst")
+    request.operation == Get && request.key.ends_with(".kvb.zst")
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! A backup of Kvorum is checked and restored as a stream, and one of etcd in a scratch file.
+//! A backup of Kvorum is checked as a stream, and one of etcd in a scratch file. A packed one is also restored as a stream.
 
 use kvorum_core::transfer::FailureReason as Reason;
 use kvorum_proto::{etcdserverpb as pb, kvorumpb};
@@ -30,7 +30,9 @@ fn a_backup_of_kvorum_needs_no_scratch_directory() {
         source.client().call(&pb::LeaseGrantRequest { id: 7, ttl: 3600 }).await.unwrap();
         let revision = delete(&source, "key1", "key2").await;
         let encrypted = encrypt_to(&[&generate(ctx, "own").await]);
-        for (name, flags) in [("plain", ""), ("encrypted", encrypted.as_str())] {
+        for (name, flags, bump) in
+            [("plain", "", " --bump-revision=0"), ("encrypted", encrypted.as_str(), "")]
+        {
             let line = format!("{save} --name={name} --id=1{flags}");
             let saved = store.ok(&line).await;
             assert_eq!(saved["backup"]["revision"], revision);
@@ -38,9 +40,10 @@ fn a_backup_of_kvorum_needs_no_scratch_directory() {
             assert!(saved["pruneError"].is_null(), "{saved}");
             assert_eq!(store.ok(&line).await["backup"], saved["backup"]);
             let (target, _) =
-                store.with_key("own").restore(&format!("restore --backup={name} {NO_SCRATCH}")).await;
+                store.with_key("own").restore(&format!("restore --backup={name} {NO_SCRATCH}{bump}")).await;
             assert!(keys(&target, 0).await == keys(&source, 0).await);
         }
+        store.ok(&format!("{save} --format=etcd{encrypted}")).await;
     });
 }
 
@@ -83,36 +86,26 @@ fn archived_changes_replace_the_records_of_a_streamed_base() {
 }
 
 #[test]
-fn a_stream_is_not_adopted_unless_its_checksum_and_its_prediction_hold() {
+fn a_stream_is_not_adopted_unless_it_matches_its_manifest() {
     kvorum_test(LIMIT, async |ctx| {
         let source = source(ctx).await;
         let store = Store::directory(ctx).at(&source);
         for key in ["a", "b", "c"] {
             put(&source, key, 600_000).await;
         }
-        store.ok("save --name=before").await;
-        let deleted = delete(&source, "a", "").await;
-        store.ok("save --name=after").await;
-        let path = |name| store.path(&format!("backups/{name}/manifest.json"));
-        let [before, after] = ["before", "after"]
-            .map(|name| serde_json::from_slice::<Value>(&std::fs::read(path(name)).unwrap()).unwrap());
-        for (name, own, other, revision) in
-            [("before", &before, &after, deleted - 1), ("after", &after, &before, deleted)]
-        {
-            let (target, line) = (standby(ctx).await, format!("restore --backup={name}"));
-            // Only the second pass, which follows a wrong prediction, needs a scratch file.
-            for (field, reason) in [("sha256", Reason::BackupCorrupt), ("deadRecords", Reason::LocalIoError)]
-            {
-                let mut manifest = own.clone();
-                manifest[field] = other[field].clone();
-                std::fs::write(path(name), manifest.to_string()).unwrap();
-                store.at(&target).fails(&format!("{line} {NO_SCRATCH}"), reason).await;
-                let status = target.client().call(&kvorumpb::StatusRequest {}).await.unwrap();
-                assert_eq!((status.phase(), status.adopted_build), (kvorumpb::Phase::Loading, 0));
-            }
-            store.at(&target).ok(&line).await;
-            assert!(keys(&target, 0).await == keys(&source, revision).await);
-        }
+        store.ok("save --name=b").await;
+        let path = store.path("backups/b/manifest.json");
+        let intact = std::fs::read(&path).unwrap();
+        let mut manifest: Value = serde_json::from_slice(&intact).unwrap();
+        manifest["sha256"] = "0".repeat(64).into();
+        std::fs::write(&path, manifest.to_string()).unwrap();
+        let target = standby(ctx).await;
+        store.at(&target).fails("restore", Reason::BackupCorrupt).await;
+        let status = target.client().call(&kvorumpb::StatusRequest {}).await.unwrap();
+        assert_eq!((status.phase(), status.adopted_build), (kvorumpb::Phase::Loading, 0));
+        std::fs::write(&path, intact).unwrap();
+        store.at(&target).ok("restore").await;
+        assert!(keys(&target, 0).await == keys(&source, 0).await);
     });
 }
 
@@ -122,7 +115,7 @@ enum Fault {
     FlipBit,
 }
 
-/// Applies the fault to responses that contain [`MARKER`].
+/// Applies the fault to messages that contain [`MARKER`].
 impl Filter for Fault {
     async fn pass(&self, _: Direction, chunk: &mut [u8]) -> std::io::Result<()> {
         match (chunk.windows(MARKER.len()).position(|bytes| bytes == MARKER), self) {
@@ -140,7 +133,7 @@ fn a_cut_or_damaged_stream_leaves_no_backup() {
         let source = source(ctx).await;
         put(&source, "a", 500_000).await;
         let marked =
-            pb::PutRequest { key: "b".into(), value: MARKER.repeat(100).into(), ..Default::default() };
+            pb::PutRequest { key: "b".into(), value: MARKER.repeat(10).into(), ..Default::default() };
         source.client().put(&marked).await.unwrap();
         // Only the snapshot has the marker then.
         delete(&source, "b", "").await;
@@ -150,12 +143,33 @@ fn a_cut_or_damaged_stream_leaves_no_backup() {
         {
             let proxy = Proxy::start(&source.client_url, fault).await;
             let store = Store::directory(ctx).with_variable("ETCDCTL_ENDPOINTS", &proxy.url());
-            for flags in ["", encrypted.as_str()] {
+            for flags in ["", " --format=etcd", encrypted.as_str()] {
                 store.fails(&format!("save {NO_SCRATCH}{flags}"), reason).await;
                 let files = all_files(&store.path("backups"));
                 assert!(files.is_empty(), "{files:?}");
             }
         }
+    });
+}
+
+#[test]
+fn a_bit_that_flips_on_the_way_to_the_member_fails_the_restore() {
+    kvorum_test(LIMIT, async |ctx| {
+        let (source, target) = (source(ctx).await, standby(ctx).await);
+        target.wait_for_level(kvorum_core::feature::FeatureLevel::LATEST).await;
+        let marked =
+            pb::PutRequest { key: "a".into(), value: MARKER.repeat(10).into(), ..Default::default() };
+        source.client().put(&marked).await.unwrap();
+        let store = Store::directory(ctx);
+        store.at(&source).ok("save").await;
+        let proxy = Proxy::start(&target.client_url, Fault::FlipBit).await;
+        let message = store
+            .with_variable("ETCDCTL_ENDPOINTS", &proxy.url())
+            .fails("restore", Reason::ImportRefused)
+            .await;
+        assert!(message.contains("damaged on its way"), "{message}");
+        store.at(&target).ok("restore").await;
+        assert_eq!(keys(&target, 0).await, keys(&source, 0).await);
     });
 }
 

@@ -243,7 +243,7 @@ fn a_restore_skips_a_cold_base_or_end_of_the_archive_only_if_that_is_accepted() 
             "{restored}"
         );
 
-        withhold(s3, DENIED, &[".db"]);
+        withhold(s3, DENIED, &[".kvb"]);
         assert_contains(&store.fails(&format!("verify {ACCEPT}"), DENIED.1).await, &["Without it"]);
 
         // The last write is only in the archive.

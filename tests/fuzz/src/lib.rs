@@ -10,6 +10,7 @@ pub mod etcd_wal;
 pub mod flags;
 pub mod http2_frames;
 pub mod log_commands;
+pub mod packed;
 pub mod peer_frames;
 pub mod wal;
 

@@ -22,7 +22,7 @@ const UNLISTED: &str = "unlisted-0123456789abcdef0123456789";
 const BACKUP_METHODS: &str = "KV/Range KV/RangeStream Watch/Watch Lease/LeaseTimeToLive Lease/LeaseLeases \
     Maintenance/Snapshot Maintenance/Status Maintenance/HashKV Cluster/MemberList Auth/AuthStatus \
     Auth/Authenticate Health/Check Health/Watch Health/List Standby/Status Timeline/Get Timeline/Hold Tenants/List \
-    Backup/Rules";
+    Backup/Rules Backup/Pack";
 
 async fn assert_read_only(backup: &Caller) {
     let gateway = ROUTES.iter().map(|(route, path)| (Some(*route), path.to_string()));

@@ -81,6 +81,14 @@ spec:
                 x-kubernetes-validations:
                 - message: spec.clusterName is immutable; create another KvorumBackup
                   rule: self == oldSelf
+              format:
+                description: Format of the stored backup. `Auto`, the default, stores a packed backup from feature level 5. `Etcd` stores an etcd snapshot, which costs more CPU and memory, but which `zstd -d` unpacks without `kvorumctl`.
+                enum:
+                - Auto
+                - Etcd
+                - null
+                nullable: true
+                type: string
               pod:
                 default: {}
                 description: Settings for the backup Pod. A change replaces a Pod that has not started yet.

@@ -178,6 +178,14 @@ spec:
                 maximum: 1000.0
                 minimum: 1.0
                 type: integer
+              format:
+                description: Format of new backups. `Auto`, the default, stores packed backups from feature level 5. `Etcd` stores etcd snapshots, which cost more CPU and memory, but which `zstd -d` unpacks without `kvorumctl`. A change restarts the archiver.
+                enum:
+                - Auto
+                - Etcd
+                - null
+                nullable: true
+                type: string
               immediate:
                 default: true
                 description: Takes a backup at once if the schedule is new, if `store` changes, or if you change the settings of a backup that failed. Defaults to true.

@@ -3,10 +3,13 @@
 use k8s_openapi::api::core::v1::{EnvVar, Pod};
 use kube::{Resource, ResourceExt};
 use kvorum_api::{
-    BackupRisk, KvorumBackup, KvorumBackupSchedule, KvorumBackupSpec, KvorumCluster, KvorumClusterSpec,
+    BackupFormat, BackupRisk, KvorumBackup, KvorumBackupSchedule, KvorumBackupSpec, KvorumCluster,
+    KvorumClusterSpec,
 };
 use kvorum_core::duration::GoDuration;
-use kvorum_core::transfer::{ACCEPT_VARIABLE, ACKNOWLEDGED_VARIABLE, DECLARE_VARIABLE, OWNER_VARIABLE, Risk};
+use kvorum_core::transfer::{
+    ACCEPT_VARIABLE, ACKNOWLEDGED_VARIABLE, DECLARE_VARIABLE, FORMAT_VARIABLE, OWNER_VARIABLE, Risk,
+};
 use kvorum_planner::backup::{ClusterState, adoption, attempt, encryption, retention};
 use kvorum_planner::import::role;
 use kvorum_planner::names::CONFIRM;
@@ -109,6 +112,9 @@ pub(super) fn access(cluster: &KvorumCluster, spec: &KvorumBackupSpec) -> Option
     } else if spec.accept.contains(&BackupRisk::Plaintext) {
         let value = Some(Risk::Plaintext.to_string());
         access.env.push(EnvVar { name: ACCEPT_VARIABLE.to_owned(), value, ..EnvVar::default() });
+    }
+    if spec.format == Some(BackupFormat::Etcd) {
+        access.env.push(variable(FORMAT_VARIABLE, "etcd".to_owned()));
     }
     Some(access)
 }

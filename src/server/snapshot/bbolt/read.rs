@@ -10,6 +10,7 @@ use super::{
     BRANCH_PAGE, BUCKET_BYTES, BUCKET_FLAG, ELEMENT_BYTES, FIRST_DATA_PAGE, HEADER_BYTES, Header, LEAF_PAGE,
     MAGIC, META_BYTES, Meta,
 };
+use crate::source::is_packed;
 use crate::{Error, Progress, Source};
 
 /// Branches have at least two children, so no real tree is this deep.
@@ -54,6 +55,9 @@ impl<'a> Database<'a> {
     ///
     /// bbolt ignores one damaged meta page. This fails instead, because the other one may be older.
     pub(crate) fn open(source: &'a dyn Source, progress: Progress<'a>) -> Result<Self, Error> {
+        if is_packed(source) {
+            return Err(Error::Packed);
+        }
         let first = read_meta(source, 0, 0)?;
         let second = read_meta(source, 1, first.page_bytes.into())?;
         let meta = if second.transaction > first.transaction { second } else { first };

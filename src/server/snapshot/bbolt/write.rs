@@ -3,7 +3,7 @@
 //! A node is written as soon as it is full, so memory holds one node per tree level. The meta pages come first
 //! but point to the last node. [`Layout::measure`] therefore builds the file once without keeping it.
 
-use std::io::{self, Write};
+use std::io::{self, Seek, SeekFrom, Write};
 
 use bytes::BufMut;
 
@@ -43,6 +43,26 @@ impl Layout {
     }
 
     pub(crate) fn write(self, out: &mut dyn Write, contents: Contents<'_>) -> io::Result<()> {
+        self.write_meta_pages(out)?;
+        if write_data_pages(out, contents)? != self {
+            return Err(io::Error::other("the data changed while the snapshot was written"));
+        }
+        Ok(())
+    }
+
+    /// Writes a file whose contents can be produced only once.
+    pub(crate) fn write_once(
+        out: &mut (impl Write + Seek),
+        contents: impl FnOnce(&mut Writer<'_>) -> io::Result<()>,
+    ) -> io::Result<()> {
+        out.seek(SeekFrom::Start(FIRST_DATA_PAGE * PAGE_BYTES as u64))?;
+        let layout = write_data_pages(out, contents)?;
+        out.rewind()?;
+        layout.write_meta_pages(out)?;
+        out.flush()
+    }
+
+    fn write_meta_pages(self, out: &mut dyn Write) -> io::Result<()> {
         for (id, transaction) in (0..).zip(TRANSACTIONS) {
             let mut page = Vec::with_capacity(PAGE_BYTES);
             Header { id, kind: META_PAGE, count: 0, overflow: 0 }.encode(&mut page);
@@ -51,14 +71,14 @@ impl Layout {
             page.resize(PAGE_BYTES, 0);
             out.write_all(&page)?;
         }
-        if write_data_pages(out, contents)? != self {
-            return Err(io::Error::other("the data changed while the snapshot was written"));
-        }
         Ok(())
     }
 }
 
-fn write_data_pages(out: &mut dyn Write, contents: Contents<'_>) -> io::Result<Layout> {
+fn write_data_pages(
+    out: &mut dyn Write,
+    contents: impl FnOnce(&mut Writer<'_>) -> io::Result<()>,
+) -> io::Result<Layout> {
     let pages = Pages { out, next: FIRST_DATA_PAGE };
     let mut writer = Writer { pages, tree: Tree::default(), buckets: Vec::new() };
     contents(&mut writer)?;

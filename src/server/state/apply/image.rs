@@ -1,4 +1,4 @@
-//! Converts between a [`Checkpoint`] and the contents of an etcd snapshot.
+//! Converts between a [`Checkpoint`] and the contents of an etcd snapshot or a packed backup.
 
 use std::io;
 use std::sync::Arc;
@@ -11,8 +11,28 @@ use kvorum_storage::segments::Segments;
 use super::checkpoint::Checkpoint;
 use crate::auth::{AuthImage, AuthStore};
 use crate::lease::LeaseTable;
+use crate::mvcc::packed::{CurrentCounter, Packer};
 use crate::mvcc::{Rebuilt, Store, StoredRecord};
-use crate::replicated::{Cluster, Proposals};
+use crate::replicated::{Cluster, Proposals, State};
+
+/// The replicated state at one position, for a packed backup.
+pub struct Packing<'a> {
+    pub checkpoint: Checkpoint,
+    pub counter: CurrentCounter<'a>,
+    pub packer: Packer,
+}
+
+impl State {
+    /// Like [`State::checkpoint`], and also notes which records are current.
+    pub fn start_packing(&self) -> Option<Packing<'_>> {
+        let applying = self.lock_applying();
+        (!applying.is_torn).then(|| {
+            let checkpoint = self.freeze(&applying);
+            let (counter, packer) = self.store().start_packing();
+            Packing { checkpoint, counter, packer }
+        })
+    }
+}
 
 impl Checkpoint {
     /// Visits every record of the key space in order of revision.

@@ -13,7 +13,7 @@ pub use applier::{Applied, Applier};
 pub(crate) use checkpoint::Restored;
 pub use checkpoint::{Checkpoint, RestoreError};
 pub use command::{Command, Envelope};
-pub use image::{Image, ImageBuilder};
+pub use image::{Image, ImageBuilder, Packing};
 pub use outcome::{Outcome, Rejection};
 pub use policy::Policy;
 

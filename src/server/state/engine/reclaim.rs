@@ -1,4 +1,4 @@
-//! Returns the space of compacted records to the file system, one segment at a time.
+//! Returns the space of compacted records to the file system, a few segments at a time.
 //!
 //! 1. [`Engine::reclaim`] copies the live records of a sparse segment to the active one.
 //! 2. The caller saves a checkpoint, which no longer refers to the old segment.
@@ -6,6 +6,8 @@
 //!
 //! This needs about one segment of free space, and up to two if deltas lose their bases. Garbage is measured before
 //! compression, so the same records are reclaimed with and without it.
+//!
+//! A checkpoint takes longer as the store grows. So a large store with ample space rewrites several segments for each.
 //!
 //! The head of a compacted record also stays in memory until its chunk is rewritten and a checkpoint has been saved.
 //! Chunks with many such heads are therefore rewritten even if their segment is not sparse.
@@ -26,6 +28,9 @@ const SMALL_SEGMENTS_MAX: usize = 16;
 const WASTED_HEAD_BYTES_MIN: u64 = if cfg!(test) { 300 } else { 1 << 20 };
 /// The heads that one step rewrites are in memory twice until the next checkpoint.
 const STEP_HEAD_BYTES_MAX: u64 = 4 << 20;
+/// A checkpoint follows one step for this many segments of the store, up to a limit that keeps a stop from waiting long.
+const SEGMENTS_PER_STEP: usize = 8;
+const STEPS_MAX: usize = 32;
 
 /// Which segments to reclaim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,7 +54,7 @@ impl Engine {
         Ok(Reclaim::AllBelow(self.segments.sealed_below()))
     }
 
-    /// Takes one step. If it returns true, save a checkpoint and call it again.
+    /// Takes the next steps. If it returns true, save a checkpoint and call it again.
     pub fn reclaim(&self, scope: Reclaim) -> io::Result<bool> {
         self.segments.remove_unused()?;
         if !self.uses_segments() {
@@ -89,13 +94,16 @@ impl Engine {
             Reclaim::Eager | Reclaim::Memory => 8 * usage.live_bytes <= 7 * usage.plain_bytes,
             Reclaim::AllBelow(_) => usage.live_bytes < usage.plain_bytes,
         });
-        let segment = candidates.min_by_key(|usage| usage.live_bytes);
-        let chunks = match segment {
-            Some(segment) => one_step(&segment.chunks, u64::MAX),
-            None if store.dead_index_bytes() >= wasted_min => {
-                one_step(&wasteful_chunks(&usage, scope), self.segments.segment_bytes())
-            }
-            None => Vec::new(),
+        let steps = self.steps_per_checkpoint(scope, usage.len());
+        let mut sparse: Vec<_> = candidates.collect();
+        sparse.sort_by_key(|usage| usage.live_bytes);
+        sparse.truncate(steps);
+        let chunks = if !sparse.is_empty() {
+            sparse.iter().flat_map(|segment| take_steps(&segment.chunks, 1, u64::MAX)).collect()
+        } else if store.dead_index_bytes() >= wasted_min {
+            take_steps(&wasteful_chunks(&usage, scope), steps as u64, self.segments.segment_bytes())
+        } else {
+            Vec::new()
         };
         if chunks.is_empty() {
             if self.state.feature_level() >= TRANSFER_FEATURE_LEVEL {
@@ -105,10 +113,18 @@ impl Engine {
             return Ok(false);
         }
         let live_bytes: u64 = chunks.iter().map(|chunk| chunk.live_bytes).sum();
-        self.segments
-            .check_append(segment.map_or(live_bytes, |segment| live_bytes.min(segment.file_bytes)))?;
+        let file_bytes = sparse.iter().map(|segment| segment.file_bytes).reduce(|sum, bytes| sum + bytes);
+        self.segments.check_append(file_bytes.map_or(live_bytes, |bytes| bytes.min(live_bytes)))?;
         store.rewrite_chunks(&chunks, Some(&self.segments))?;
         Ok(true)
+    }
+
+    /// Several steps must leave most of the free space to the clients.
+    fn steps_per_checkpoint(&self, scope: Reclaim, segments: usize) -> usize {
+        let steps = (segments / SEGMENTS_PER_STEP).clamp(1, STEPS_MAX);
+        let has_space =
+            || self.segments.check_space(8 * steps as u64 * self.segments.segment_bytes()).is_ok();
+        if steps > 1 && !matches!(scope, Reclaim::Eager | Reclaim::Memory) && has_space() { steps } else { 1 }
     }
 
     /// Estimates the free space that the next checkpoint and the next reclaim step need together. Returns `None`
@@ -151,11 +167,11 @@ fn wasteful_chunks(usage: &BTreeMap<u64, SegmentUsage>, scope: Reclaim) -> Vec<C
     chunks
 }
 
-/// Returns the first chunks, until they have `live_bytes_max` or too many heads.
-pub(super) fn one_step(chunks: &[ChunkUsage], live_bytes_max: u64) -> Vec<ChunkUsage> {
+/// Returns the first chunks, until they have `live_bytes_max` or too many heads for each of the steps.
+pub(super) fn take_steps(chunks: &[ChunkUsage], steps: u64, live_bytes_max: u64) -> Vec<ChunkUsage> {
     let (mut live_bytes, mut head_bytes) = (0, 0);
     let fits = |chunk: &ChunkUsage| {
-        let fits = live_bytes < live_bytes_max && head_bytes < STEP_HEAD_BYTES_MAX;
+        let fits = live_bytes / steps < live_bytes_max && head_bytes / steps < STEP_HEAD_BYTES_MAX;
         live_bytes += chunk.live_bytes;
         head_bytes += chunk.live_head_bytes;
         fits

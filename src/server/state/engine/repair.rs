@@ -15,7 +15,7 @@ use kvorum_storage::checkpoint::Position;
 use kvorum_storage::segments::{ScrubCursor, Segments};
 
 use super::handle::{Engine, Received, is_disk_full, write_checkpoint};
-use super::reclaim::one_step;
+use super::reclaim::take_steps;
 use super::transfer::{Receiver, Seed};
 use crate::apply::Checkpoint;
 use crate::mvcc::transfer::{Candidates, Offer};
@@ -60,7 +60,7 @@ impl Engine {
             let chunks = usage.remove(&id).unwrap_or_default().chunks;
             let (mut rest, mut steps) = (&chunks[..], Vec::new());
             while !rest.is_empty() {
-                let step = one_step(rest, u64::MAX);
+                let step = take_steps(rest, 1, u64::MAX);
                 rest = &rest[step.len()..];
                 steps.push(step.iter().map(|chunk| chunk.number).collect());
             }

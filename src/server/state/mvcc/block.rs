@@ -14,7 +14,9 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
-use kvorum_storage::segments::{Compressible, Extent, RecentBases, Segments, StoredValues, VerifiedBases};
+use kvorum_storage::segments::{
+    Compressible, Extent, RecentBases, Segments, StoredValue, StoredValues, VerifiedBases,
+};
 use parking_lot::{RwLock, RwLockUpgradableReadGuard};
 
 use super::record::{Record, fields, records};
@@ -282,8 +284,20 @@ impl Values {
         }
     }
 
+    /// See [`StoredValues::get_stored`].
+    pub(super) fn get_stored(&self, reference: ValueRef) -> io::Result<StoredValue<'_>> {
+        let range = reference.range();
+        match &self.0 {
+            _ if range.is_empty() => Ok(StoredValue::Plain(&[])),
+            Source::Memory { data, start, .. } => {
+                Ok(StoredValue::Plain(&data[range.start - start..range.end - start]))
+            }
+            Source::Disk(values) => values.get_stored(range, reference.checksum),
+        }
+    }
+
     /// See [`StoredValues::get_for_copy`].
-    fn get_for_copy(&self, reference: ValueRef, bases: &mut VerifiedBases) -> io::Result<Bytes> {
+    pub(super) fn get_for_copy(&self, reference: ValueRef, bases: &mut VerifiedBases) -> io::Result<Bytes> {
         match &self.0 {
             Source::Disk(values) if reference.len > 0 => {
                 values.get_for_copy(reference.range(), reference.checksum, bases)

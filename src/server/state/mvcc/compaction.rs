@@ -117,7 +117,12 @@ struct Dead<'a> {
     location: Location,
 }
 
-fn is_dead_at(compacted: Revision, main: Revision, tombstone: bool, superseded: Option<Revision>) -> bool {
+pub(super) fn is_dead_at(
+    compacted: Revision,
+    main: Revision,
+    tombstone: bool,
+    superseded: Option<Revision>,
+) -> bool {
     superseded.is_some_and(|by| by <= compacted) || (tombstone && main < compacted)
 }
 

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use kvorum_core::types::{LeaseId, Revision};
+use kvorum_storage::compression::Unpacked;
 
 use super::cost::SOON_DONE_KEYS;
 use super::frozen::StoredRecord;
@@ -24,10 +25,22 @@ impl Store {
 
     /// Appends a snapshot's next records, and raises the revision to the last one.
     pub(crate) fn load(&self, records: &[StoredRecord<'_>]) -> Result<(), String> {
+        self.load_with_frames(records, std::iter::empty())
+    }
+
+    /// Like [`Self::load`], and keeps the frames that the values came in. Each body is a slice of the next of `sources`.
+    pub(crate) fn load_with_frames(
+        &self,
+        records: &[StoredRecord<'_>],
+        mut sources: impl Iterator<Item = Unpacked>,
+    ) -> Result<(), String> {
         self.check_records(records)?;
         for slice in records.chunks(SOON_DONE_KEYS) {
             self.alter(|space| {
                 for record in slice {
+                    if let Some(source) = sources.next() {
+                        space.log.applying = source;
+                    }
                     space.revision = space.revision.max(record.main);
                     space.load_record(&(*record).into()).expect("the record was validated");
                 }

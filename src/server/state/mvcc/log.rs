@@ -68,7 +68,8 @@ struct Chunk {
     /// Revisions of the first and last record.
     first: Revision,
     last: Revision,
-    superseded: Vec<Superseded>,
+    /// Shared with backups.
+    superseded: Arc<Vec<Superseded>>,
     /// Sorted offsets of the dead records, shared with checkpoints.
     dead: Arc<Vec<u32>>,
     garbage: Garbage,
@@ -98,6 +99,23 @@ pub(super) struct Part {
     pub(super) dead: Arc<Vec<u32>>,
     /// Sorted by offset.
     superseded: Vec<Superseded>,
+}
+
+/// A chunk with its superseded records at one moment. It copies nothing until it becomes a [`Part`].
+pub(super) struct SharedPart {
+    number: u64,
+    pub(super) chunk: SharedChunk,
+    superseded: Arc<Vec<Superseded>>,
+}
+
+impl From<SharedPart> for Part {
+    fn from(SharedPart { number, chunk, superseded }: SharedPart) -> Self {
+        let mut superseded = Arc::unwrap_or_clone(superseded);
+        superseded.sort_unstable();
+        // A record is superseded once; a second entry could only come from a broken log.
+        assert!(superseded.windows(2).all(|pair| pair[0].offset != pair[1].offset));
+        Part { chunk: number, block: chunk.block, dead: chunk.dead, superseded }
+    }
 }
 
 impl Part {
@@ -281,7 +299,7 @@ impl Log {
 
     pub(super) fn supersede(&mut self, at: Location, by: Revision) {
         let chunk = self.chunks.get_mut(&at.chunk()).expect("a location in the index leads to a chunk");
-        chunk.superseded.push(Superseded { offset: at.offset() as u32, by });
+        Arc::make_mut(&mut chunk.superseded).push(Superseded { offset: at.offset() as u32, by });
     }
 
     /// The first chunk that is numbered `number` or higher, begins at or before `through`,
@@ -298,11 +316,16 @@ impl Log {
         if chunk.first > through {
             return None;
         }
-        let mut superseded = chunk.superseded.clone();
-        superseded.sort_unstable();
-        // A record is superseded once; a second entry could only come from a broken log.
-        assert!(superseded.windows(2).all(|pair| pair[0].offset != pair[1].offset));
-        Some(Part { chunk: number, block: self.block(chunk), dead: Arc::clone(&chunk.dead), superseded })
+        Some(self.share_part(number, chunk).into())
+    }
+
+    fn share_part(&self, number: u64, chunk: &Chunk) -> SharedPart {
+        let shared = SharedChunk { block: self.block(chunk), dead: Arc::clone(&chunk.dead) };
+        SharedPart { number, chunk: shared, superseded: Arc::clone(&chunk.superseded) }
+    }
+
+    pub(super) fn share_parts(&self) -> Vec<SharedPart> {
+        self.chunks.iter().map(|(number, chunk)| self.share_part(*number, chunk)).collect()
     }
 
     /// Marks a record as dead.
@@ -354,7 +377,7 @@ impl Log {
             let at = moved.binary_search_by_key(&(entry.offset as usize), |(from, _)| *from).ok()?;
             Some(Superseded { offset: moved[at].1 as u32, by: entry.by })
         };
-        let superseded = chunk.superseded.iter().filter_map(relocate).collect();
+        let superseded = Arc::new(chunk.superseded.iter().filter_map(relocate).collect());
         let (block, dead, garbage) = (Some(Arc::new(block)), Arc::default(), Garbage::default());
         self.chunks.insert(number, Chunk { block, superseded, dead, garbage, ..chunk });
     }

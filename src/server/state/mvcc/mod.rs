@@ -31,6 +31,7 @@ mod checked;
 mod stale;
 mod frozen;
 pub(crate) mod transfer;
+pub mod packed;
 mod block_list;
 mod manifest;
 mod rebuilt;

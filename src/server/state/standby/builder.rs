@@ -4,6 +4,7 @@ use std::io;
 
 use bytes::{Buf, Bytes, BytesMut};
 use kvorum_proto::kvorumpb as pb;
+use kvorum_storage::compression::Unpacked;
 use kvorum_storage::segments::Segments;
 use prost::Message;
 use prost::encoding::decode_varint;
@@ -13,6 +14,8 @@ use crate::import::{Build, Refusal, UPLOAD_BYTES_MAX};
 use crate::mvcc::{BlockList, Store};
 
 const VARINT_BYTES_MAX: usize = 10;
+/// The most that the packed records of one request may unpack to.
+const UNPACKED_BYTES_MAX: usize = 8 << 20;
 
 /// After an error it must be discarded.
 pub struct FileBuilder {
@@ -42,6 +45,9 @@ impl FileBuilder {
     }
 
     pub fn push(&mut self, request: &pb::BuildRequest) -> Result<(), Refusal> {
+        if request.checksum.is_some_and(|checksum| checksum != crc32c::crc32c(&request.data)) {
+            return Err(Refusal::invalid("the data was damaged on its way to the member; try again".into()));
+        }
         let repeated = self.received_bytes.checked_sub(request.offset);
         let repeated =
             repeated.ok_or_else(|| Refusal::out_of_order("offset", request.offset, self.received_bytes))?;
@@ -52,7 +58,9 @@ impl FileBuilder {
         while let Some(record) = self.take_record()? {
             records.push(pb::Record::decode(record).map_err(|error| Refusal::invalid(error.to_string()))?);
         }
-        self.store.load(&records.iter().map(stored_record).collect::<Vec<_>>()).map_err(Refusal::invalid)?;
+        let sources = unpack(&mut records)?;
+        let stored: Vec<_> = records.iter().map(stored_record).collect();
+        self.store.load_with_frames(&stored, sources.into_iter()).map_err(Refusal::invalid)?;
         self.records += records.len() as u64;
         Ok(())
     }
@@ -90,4 +98,26 @@ impl FileBuilder {
         }
         Ok(BlockList::of(&self.store.freeze()))
     }
+}
+
+/// Gives each packed record its plain body. Returns the frames of each record, or nothing if none is packed.
+fn unpack(records: &mut [pb::Record]) -> Result<Vec<Unpacked>, Refusal> {
+    if records.iter().all(|record| record.packed_key_value.is_empty()) {
+        return Ok(Vec::new());
+    }
+    let mut bytes = 0;
+    let unpack_one = |record: &mut pb::Record| {
+        let source = Unpacked::new(&record.packed_key_value).ok_or_else(|| {
+            Refusal::invalid(format!("revision {} cannot be decompressed", record.revision))
+        })?;
+        bytes += source.data().len();
+        if bytes > UNPACKED_BYTES_MAX {
+            return Err(Refusal::invalid(format!("a request unpacks to over {UNPACKED_BYTES_MAX} bytes")));
+        }
+        if !source.data().is_empty() {
+            record.key_value = source.data().clone();
+        }
+        Ok(source)
+    };
+    records.iter_mut().map(unpack_one).collect()
 }

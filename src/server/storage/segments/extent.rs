@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use super::cache::{BlockLookup, Place, RecentBases};
 use super::encoder::Compressible;
-use super::frame::{BaseRef, Frame, is_intact};
+use super::frame::{BASE_BYTES_MAX, BaseRef, Frame, is_intact};
 use super::front::{Front, HEADER_BYTES};
 use super::offsets::Offsets;
 use super::segment::{Directory, Segment};
@@ -233,6 +233,20 @@ impl VerifiedBases {
     }
 }
 
+/// The verified bytes of a value as a segment has them. A place is the ID of a segment and an offset in it.
+pub enum StoredValue<'a> {
+    Plain(&'a [u8]),
+    /// It has a place if deltas may refer to it.
+    Whole {
+        zstd: &'a [u8],
+        place: Option<(u64, u64)>,
+    },
+    Delta {
+        zstd: &'a [u8],
+        base: (u64, u64),
+    },
+}
+
 /// Values as they were read. Each is decompressed only if it is asked for.
 pub struct StoredValues {
     extent: Extent,
@@ -277,6 +291,19 @@ impl StoredValues {
             }
             Some(base) => bases.verify(segment, base),
         }
+    }
+
+    /// Verifies the stored bytes of a value and returns them. It neither decompresses them nor reads their base.
+    pub fn get_stored(&self, range: Range<usize>, checksum: u32) -> io::Result<StoredValue<'_>> {
+        let data = self.stored(range.clone()).ok_or_else(|| self.mismatch(range.clone()))?;
+        let Some(place @ (segment, _)) = self.extent.compressed_at(range.clone()) else {
+            return self.verify(range, checksum).map(|()| StoredValue::Plain(data));
+        };
+        let Frame { base, zstd } = Frame::parse(data).ok_or_else(|| self.mismatch(range.clone()))?;
+        Ok(match base {
+            Some(base) => StoredValue::Delta { zstd, base: (segment, base.offset) },
+            None => StoredValue::Whole { zstd, place: (range.len() <= BASE_BYTES_MAX).then_some(place) },
+        })
     }
 
     /// Returns the zstd frame of a value that is intact and compressed without a base.

@@ -35,7 +35,7 @@ mod tests;
 pub use self::cache::RecentBases;
 pub use self::copy::SegmentCopy;
 pub use self::encoder::Compressible;
-pub use self::extent::{Extent, StoredValues, VerifiedBases};
+pub use self::extent::{Extent, StoredValue, StoredValues, VerifiedBases};
 pub use self::heads::HeadReader;
 pub use self::scrub::{ListValues, ScrubCursor};
 pub use self::set::Segments;

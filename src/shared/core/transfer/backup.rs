@@ -22,9 +22,9 @@ pub struct BackupInfo {
     pub time: Timestamp,
     /// The compressed size.
     pub size_bytes: u64,
-    /// The uncompressed size, which a restore needs as scratch space.
+    /// The uncompressed size. A restore of etcd's format needs it as scratch space.
     pub snapshot_bytes: u64,
-    /// The checksum at the end of the etcd snapshot, in hexadecimal.
+    /// In hexadecimal: the hash of a packed or encrypted object, or else the checksum at the end of the etcd snapshot.
     pub sha256: String,
     /// The ID of the history that the backup belongs to. Empty in manifests of Kvorum 0.2.
     #[serde(default, skip_serializing_if = "String::is_empty")]

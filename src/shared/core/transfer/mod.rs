@@ -45,6 +45,9 @@ pub const ACKNOWLEDGED_VARIABLE: &str = "KVORUM_ACKNOWLEDGED";
 /// Tells a save the user's answer to an [`OpenRole`]: `replace-TOKEN` or `copy-TOKEN`.
 pub const DECLARE_VARIABLE: &str = "KVORUM_DECLARE";
 
+/// Is `etcd` for a writer whose resource asks for that format.
+pub const FORMAT_VARIABLE: &str = "KVORUM_BACKUP_FORMAT";
+
 /// Keeps a result within the 4 kB of a termination message, even if JSON escapes every character.
 const MESSAGE_BYTES_MAX: usize = 1000;
 

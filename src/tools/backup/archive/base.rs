@@ -22,7 +22,7 @@ use crate::format::tenants::Table;
 use crate::history::{Histories, enter};
 use crate::member::{Member, read_tenant_limits};
 use crate::progress::silent;
-use crate::save::{SaveOptions, save};
+use crate::save::{Format, SaveOptions, save};
 use crate::segments;
 
 const FLUSHES_PER_CHECK: u32 = 12;
@@ -90,6 +90,9 @@ impl<'a> Bases<'a> {
         monitor.wait_for_upload(0, chain.header.start_time).await;
         let (mut has_waited, mut last_listing) = (false, Duration::ZERO);
         loop {
+            if auth.copied().is_some() && self.archiver.format == Format::Auto && !chain.header.packed {
+                return Ok("the cluster now gives packed backups, which need a new chain".to_owned().into());
+            }
             let limits = if auth.copied().is_some() { None } else { self.read_limits(&chain).await };
             let started = Instant::now();
             let base = match fail_if_refused(self.find_base(&chain, limits).await)? {
@@ -135,7 +138,7 @@ impl<'a> Bases<'a> {
             }
             let rules = auth.get();
             self.was_enabled = rules.is_some_and(|rules| rules.enabled);
-            let saved = fail_if_refused(self.save(base.is_some()).await)?;
+            let saved = fail_if_refused(self.save(&chain, base.is_some()).await)?;
             let Some(backup) = monitor.record(Activity::Base, saved) else {
                 continue;
             };
@@ -172,7 +175,7 @@ impl<'a> Bases<'a> {
         }
         let mut catalog = Catalog::load(store).await?;
         self.archiver.check_plaintext(&catalog)?;
-        if catalog.chain(&chain.id).is_none() {
+        if catalog.chain(&chain.id).is_none_or(|stored| stored.has_history_of_base) {
             // An expiry rule deletes the header first, and retention deletes a chain during a long outage.
             self.archiver.write_history(chain).await?;
             catalog = Catalog::load(store).await?;
@@ -260,7 +263,7 @@ impl<'a> Bases<'a> {
         self.last_base.as_ref().filter(|own| own.name == base.info().name)
     }
 
-    async fn save(&mut self, for_auth_change: bool) -> Result<BackupInfo> {
+    async fn save(&mut self, chain: &Chain, for_auth_change: bool) -> Result<BackupInfo> {
         let Archiver { client, store, schedule, accepted, place, scratch_dir, .. } = self.archiver;
         let backoff = if for_auth_change { &mut self.outdated } else { &mut self.missing };
         // A cluster that cannot give a base costs no snapshot, so it need not wait long.
@@ -273,7 +276,9 @@ impl<'a> Bases<'a> {
         corruption?;
         let options = SaveOptions {
             schedule: Some(schedule.clone()),
+            format: if chain.header.packed { self.archiver.format } else { Format::Etcd },
             for_auth_change,
+            first_base_of: chain.header.awaits_base.then(|| chain.id.clone()),
             accepted: accepted.clone(),
             place: place.clone(),
             scratch_dir: scratch_dir.clone(),

@@ -43,6 +43,7 @@ use crate::format::witness::Witness;
 use crate::history::Histories;
 use crate::history::identify::Source;
 use crate::member::Member;
+use crate::save::Format;
 use crate::store::Store;
 use crate::succession::Place;
 use crate::{plaintext, segments};
@@ -56,6 +57,7 @@ pub struct Archiver {
     pub store: Store,
     pub schedule: String,
     pub flush_interval: Duration,
+    pub format: Format,
     pub accepted: Accepted,
     pub place: Option<Place>,
     pub scratch_dir: PathBuf,
@@ -117,11 +119,13 @@ impl Archiver {
         let witness = Witness::read(&self.client, member.leaderships.clone()).await;
         let mut clock_set_back_from = ended.and_then(|end| end.clock_set_back_from);
         let encryption = self.store.keys.encrypts().then_some(Encryption::Age);
+        let packed = self.format.packs(&member);
         if let Some(chain) = resumable_chain(&catalog, &self.schedule, &self.source(&member)) {
             self.monitor.set_window(base::newest_window(&catalog, chain), false);
             if chain.end_time().duration_since(start_time) > TIME_RESOLUTION {
                 clock_set_back_from = Some(chain.end_time());
             } else if chain.header.encryption == encryption
+                && (chain.header.packed || !packed)
                 && let Some(tip) = self.read_tip(chain).await?
             {
                 match tip.witness.confirm(self, &member, witness.clone(), tip.revision, tip.time).await? {
@@ -146,6 +150,7 @@ impl Archiver {
             awaits_base: true,
             clock_set_back_from,
             encryption,
+            packed,
         };
         let revision = member.position.revision;
         let tip = Tip {

@@ -195,15 +195,34 @@ impl Catalog {
             None => header,
         });
         match header {
-            Ok(header) if header.awaits_base => {
-                self.orphans.push(Orphan { chain: Chain { header, ..chain }, error: None });
-            }
+            Ok(header) if header.awaits_base => match self.find_first_base(&chain) {
+                Some(base) => {
+                    let header =
+                        ChainHeader { history: base.info().history.clone(), awaits_base: false, ..header };
+                    self.chains.push(Chain { header, has_history_of_base: true, ..chain });
+                }
+                None => self.orphans.push(Orphan { chain: Chain { header, ..chain }, error: None }),
+            },
             Ok(header) => self.chains.push(Chain { header, ..chain }),
             Err(error) if is_withheld(&error) => {
                 self.withhold(Withheld { subject: Subject::Header(chain.into()), error });
             }
             Err(error) => self.orphans.push(Orphan { chain, error: Some(error) }),
         }
+    }
+
+    /// Returns the chain's first base, if the capture has followed the cluster from before that snapshot until after it.
+    fn find_first_base(&self, chain: &Chain) -> Option<&Backup> {
+        self.backups.iter().rfind(|base| {
+            let info = base.info();
+            base.manifest.first_base_of.as_ref() == Some(&chain.id)
+                && base.is_good()
+                && !info.history.is_empty()
+                && chain
+                    .segments
+                    .iter()
+                    .any(|segment| segment.last >= info.revision && segment.time >= info.time)
+        })
     }
 
     /// Without one of these documents, the histories that it assigns are inferred again.

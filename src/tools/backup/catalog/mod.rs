@@ -145,6 +145,8 @@ pub(crate) struct Chain {
     pub damage: Option<TransferError>,
     /// The path of the object that names its history in place of the stored header.
     pub history_marker: Option<String>,
+    /// Its archiver stopped before it had stored the history, so only the first base names that.
+    pub has_history_of_base: bool,
 }
 
 impl Chain {
@@ -158,6 +160,7 @@ impl Chain {
             leaderships: None,
             damage: None,
             history_marker: None,
+            has_history_of_base: false,
         }
     }
 

@@ -27,6 +27,7 @@ use throwaway::Throwaway;
 use crate::catalog::Catalog;
 use crate::encryption::Identities;
 use crate::error::Result;
+use crate::format::key_digest::Hasher;
 use crate::format::layout::key_id;
 use crate::legacy::audit;
 use crate::member::Member;
@@ -133,7 +134,8 @@ impl Drill<'_> {
         point.plan.base.check_decryptable(identities)?;
         // This comes first, because the cluster may compact the revision during a long restore.
         let (expected, recorded) = reference(member, point, identities).await?;
-        let Restored { result: restored, digest: actual, elapsed, question } = self.restore(located).await?;
+        let Restored { result: restored, digest: actual, elapsed, question } =
+            self.restore(located, recorded).await?;
         compare(point, &expected, &restored, &actual)?;
         let mut segments = point.plan.segments.len();
         if self.options.check_archive {
@@ -178,7 +180,8 @@ impl Drill<'_> {
         }
     }
 
-    async fn restore(&self, located: &Located) -> Result<Restored> {
+    /// The digest is of the kind that the manifest has if the reference `is_recorded`.
+    async fn restore(&self, located: &Located, is_recorded: bool) -> Result<Restored> {
         let DrillOptions { store, server_binary, scratch_dir, .. } = self.options;
         let Located { catalog, member, point, .. } = located;
         let source = RestoreSource::Backups { store: store.clone(), selection: point.selection.clone() };
@@ -209,7 +212,8 @@ impl Drill<'_> {
             };
             let elapsed = started.elapsed();
             // Leases have started to expire, so later revisions may lack keys.
-            let digest = digest::read(client, restored.revision).await?;
+            let hasher = if is_recorded { Hasher::of(&point.plan.base) } else { Hasher::ordered() };
+            let digest = digest::read(client, restored.revision, hasher).await?;
             let digest =
                 digest.ok_or_else(|| Reason::ClusterUnavailable.error("it compacted its revision"))?;
             Ok(Restored { result: restored, digest, elapsed, question })
@@ -241,7 +245,7 @@ async fn reference(member: &Member, point: &Point, identities: &Identities) -> R
         return Err(Reason::ReferenceUnavailable
             .error(format!("cannot compare with the cluster because {cause}; repair the cluster")));
     }
-    if let Some(digest) = digest::read(&member.client, point.plan.revision).await? {
+    if let Some(digest) = digest::read(&member.client, point.plan.revision, Hasher::ordered()).await? {
         return Ok((digest, false));
     }
     let recorded = point.recorded_digest(&member.timeline, identities)?.ok_or_else(|| {

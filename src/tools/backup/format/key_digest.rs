@@ -1,8 +1,9 @@
 //! The digest of a cluster's live keys, as a manifest stores it.
 
-use aws_lc_rs::digest::{Context, SHA256};
+use aws_lc_rs::digest::{Context, SHA256, digest};
 use kvorum_core::transfer::{FailureReason as Reason, KeyDigest};
 use kvorum_proto::mvccpb::KeyValue;
+use kvorum_snapshot::packed::KeySum;
 
 use super::layout::Manifest;
 use crate::encryption::{Identities, Keys};
@@ -29,30 +30,46 @@ pub(crate) fn recorded(manifest: &Manifest, identities: &Identities) -> Result<O
     })
 }
 
-/// Manifests store the result, so this encoding must not change. docs/develop/formats.md describes it.
-pub(crate) struct Hasher {
-    context: Context,
-    keys: u64,
+/// Manifests store the result, so these encodings must not change. docs/develop/formats.md describes them.
+pub(crate) enum Hasher {
+    /// Hashes the keys and values in order.
+    Ordered { context: Context, keys: u64 },
+    /// A member computes this one from its index, for a packed backup.
+    Sum(KeySum),
 }
 
 impl Hasher {
-    pub(crate) fn new() -> Self {
-        Self { context: Context::new(&SHA256), keys: 0 }
+    pub(crate) fn ordered() -> Self {
+        Self::Ordered { context: Context::new(&SHA256), keys: 0 }
+    }
+
+    /// Returns the kind that a manifest records.
+    pub(crate) fn of(manifest: &Manifest) -> Self {
+        if manifest.packed { Self::Sum(KeySum::default()) } else { Self::ordered() }
     }
 
     pub(crate) fn add(&mut self, kv: &KeyValue) {
+        let numbers = [kv.create_revision, kv.mod_revision, kv.version, kv.lease];
+        let (context, keys) = match self {
+            Self::Ordered { context, keys } => (context, keys),
+            Self::Sum(sum) => return sum.add(&kv.key, numbers, &kv.value),
+        };
         for bytes in [&kv.key, &kv.value] {
-            self.context.update(&(bytes.len() as u64).to_be_bytes());
-            self.context.update(bytes);
+            context.update(&(bytes.len() as u64).to_be_bytes());
+            context.update(bytes);
         }
-        for number in [kv.create_revision, kv.mod_revision, kv.version, kv.lease] {
-            self.context.update(&number.to_be_bytes());
+        for number in numbers {
+            context.update(&number.to_be_bytes());
         }
-        self.keys += 1;
+        *keys += 1;
     }
 
     pub(crate) fn finish(self) -> KeyDigest {
-        KeyDigest { keys: self.keys, sha256: hex::encode(self.context.finish()) }
+        let (keys, sha256) = match self {
+            Self::Ordered { context, keys } => (keys, context.finish()),
+            Self::Sum(sum) => (sum.keys, digest(&SHA256, &sum.sum.to_le_bytes())),
+        };
+        KeyDigest { keys, sha256: hex::encode(sha256) }
     }
 }
 
@@ -62,8 +79,8 @@ mod tests {
 
     use super::*;
 
-    fn sha256(kv: &KeyValue) -> String {
-        let mut hasher = Hasher::new();
+    fn sha256(packed: bool, kv: &KeyValue) -> String {
+        let mut hasher = Hasher::of(&Manifest { packed, ..Manifest::default() });
         hasher.add(kv);
         hasher.finish().sha256
     }
@@ -72,7 +89,8 @@ mod tests {
     fn the_key_digest_is_stable_and_covers_every_field() {
         let (key, value) = ("ab".into(), "c".into());
         let kv = KeyValue { key, value, create_revision: 1, mod_revision: 2, version: 3, lease: 4 };
-        assert_eq!(sha256(&kv), "505656609dca4747cc1c0520ba356c28e3e96795cc463012e59073dfa4c7ff7d");
+        assert_eq!(sha256(false, &kv), "505656609dca4747cc1c0520ba356c28e3e96795cc463012e59073dfa4c7ff7d");
+        assert_eq!(sha256(true, &kv), "970256633b62c61f51743cffa86f5a36140206541e448742e5241d0746fc1b1a");
         let variants = [
             KeyValue { key: "a".into(), value: "bc".into(), ..kv.clone() },
             KeyValue { value: "d".into(), ..kv.clone() },
@@ -82,6 +100,11 @@ mod tests {
             KeyValue { lease: 9, ..kv.clone() },
             kv,
         ];
-        assert_eq!(variants.iter().map(sha256).collect::<BTreeSet<_>>().len(), variants.len());
+        for packed in [false, true] {
+            assert_eq!(
+                BTreeSet::from_iter(variants.iter().map(|kv| sha256(packed, kv))).len(),
+                variants.len()
+            );
+        }
     }
 }

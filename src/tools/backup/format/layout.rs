@@ -1,8 +1,9 @@
 //! The names and JSON documents in a store.
 //!
 //! ```text
-//! backups/NAME/OWNER-RANDOM.db.zst     a snapshot; each attempt has its own object
-//! backups/NAME/OWNER-RANDOM.db.zst.age the same, encrypted
+//! backups/NAME/OWNER-RANDOM.kvb.zst    a packed backup; each attempt has its own object
+//! backups/NAME/OWNER-RANDOM.db.zst     the same as an etcd snapshot
+//! backups/NAME/OWNER-RANDOM.*.zst.age  either one, encrypted
 //! backups/NAME/manifest.json           written last, and makes the backup exist
 //! archive/CHAIN/chain.json             written first, and replaced once it has a history
 //! archive/CHAIN/HISTORY.history        that history, if the store refused the replacement
@@ -44,11 +45,15 @@ pub(crate) const CHAIN_FILE: &str = "chain.json";
 /// A larger object is not one of our documents. Earlier releases have the same limit.
 pub(crate) const DOCUMENT_BYTES_MAX: u64 = 1 << 20;
 const SNAPSHOT_SUFFIX: &str = ".db.zst";
+const PACKED_SUFFIX: &str = ".kvb.zst";
 const HISTORY_MARKER_SUFFIX: &str = ".history";
 pub(super) const AGE_SUFFIX: &str = ".age";
 const FORMAT_VERSION: u64 = 1;
 /// The version of the documents of encrypted objects. Kvorum 0.2 and 0.3 neither read nor delete those.
 const ENCRYPTED_FORMAT_VERSION: u64 = 2;
+/// The version of a packed backup's manifest, and of a chain that may have one as its base. Kvorum 0.7 neither reads nor
+/// deletes those.
+const PACKED_FORMAT_VERSION: u64 = 3;
 /// Begins the unique part of a snapshot's file name if a timeline's tag follows.
 const TAG_PREFIX: &str = "0003";
 
@@ -238,9 +243,12 @@ pub(crate) struct Manifest {
     /// Read from the cluster at the snapshot's revision, for a drill that runs after a compaction.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key_digest: Option<KeyDigest>,
-    /// See `dead_records`. Absent if it is unknown or too long.
+    /// The object is a packed backup instead of an etcd snapshot, and the key digest is a sum.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub packed: bool,
+    /// The chain whose archiver took it as the first base.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub dead_records: Option<String>,
+    pub first_base_of: Option<String>,
     /// The cluster has given up the high revisions of its ancestors. See `restore::lower`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub revisions_lowered: bool,
@@ -257,7 +265,7 @@ pub(crate) struct Manifest {
     /// It started its history because the samples of an earlier one have another digest key.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub digest_key_changed: bool,
-    /// If this is set, `info.sha256` is the hash of the ciphertext, and the samples are keyed.
+    /// If this is set, the samples are keyed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption: Option<Encryption>,
     /// The public keys that the snapshot is encrypted to.
@@ -277,6 +285,11 @@ pub(crate) struct Manifest {
 impl Manifest {
     pub(crate) fn is_encrypted(&self) -> bool {
         self.encryption.is_some()
+    }
+
+    /// Returns whether `info.sha256` is that of the stored object. Otherwise it is the etcd snapshot's own checksum.
+    pub(crate) fn hashes_object(&self) -> bool {
+        self.packed || self.is_encrypted()
     }
 
     /// Refuses a backup that these keys cannot decrypt, without downloading it.
@@ -333,6 +346,9 @@ pub(crate) struct ChainHeader {
     /// All segments of a chain are encrypted, or none. Their recipients can differ.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption: Option<Encryption>,
+    /// Its bases may be packed backups.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub packed: bool,
 }
 
 impl ChainHeader {
@@ -415,9 +431,10 @@ pub(crate) fn generate_name() -> String {
 }
 
 /// Returns a unique file name that shows its schedule and its timeline, even if there is no readable manifest.
-pub(crate) fn generate_snapshot_file(schedule: Option<&str>, timeline: &Timeline) -> String {
+pub(crate) fn generate_snapshot_file(schedule: Option<&str>, timeline: &Timeline, is_packed: bool) -> String {
     let owner = schedule.map_or("manual".to_owned(), owner_tag);
-    format!("{owner}-{TAG_PREFIX}{}{:06x}{SNAPSHOT_SUFFIX}", timeline.tag(), rand::random::<u32>() >> 8)
+    let suffix = if is_packed { PACKED_SUFFIX } else { SNAPSHOT_SUFFIX };
+    format!("{owner}-{TAG_PREFIX}{}{:06x}{suffix}", timeline.tag(), rand::random::<u32>() >> 8)
 }
 
 /// Returns the file name of the encrypted form. Kvorum 0.2 and 0.3 do not take it for an abandoned snapshot.
@@ -430,7 +447,8 @@ pub(crate) fn is_encrypted_file(file: &str) -> bool {
 }
 
 fn snapshot_stem(file: &str) -> Option<&str> {
-    file.strip_suffix(AGE_SUFFIX).unwrap_or(file).strip_suffix(SNAPSHOT_SUFFIX)
+    let file = file.strip_suffix(AGE_SUFFIX).unwrap_or(file);
+    file.strip_suffix(SNAPSHOT_SUFFIX).or_else(|| file.strip_suffix(PACKED_SUFFIX))
 }
 
 pub(crate) fn is_snapshot(file: &str) -> bool {
@@ -477,7 +495,11 @@ struct Versioned<T> {
 }
 
 fn version_of(body: &serde_json::Value) -> u64 {
-    if body.get("encryption").is_some() { ENCRYPTED_FORMAT_VERSION } else { FORMAT_VERSION }
+    match (body.get("packed"), body.get("encryption")) {
+        (Some(_), _) => PACKED_FORMAT_VERSION,
+        (None, Some(_)) => ENCRYPTED_FORMAT_VERSION,
+        (None, None) => FORMAT_VERSION,
+    }
 }
 
 pub(crate) fn encode(body: &impl Serialize) -> Bytes {
@@ -491,8 +513,8 @@ pub(crate) fn decode<T: DeserializeOwned>(path: &str, bytes: &[u8]) -> Result<T>
     let Versioned { format_version, body } = serde_json::from_slice(bytes).map_err(invalid)?;
     if format_version != version_of(&body) {
         return Err(Reason::UnsupportedVersion.error(format!(
-            "{path} has format version {format_version}, but this release reads {FORMAT_VERSION}, and \
-             {ENCRYPTED_FORMAT_VERSION} if it is encrypted; upgrade kvorumctl"
+            "{path} has format version {format_version}, but this release reads {FORMAT_VERSION}, \
+             {ENCRYPTED_FORMAT_VERSION} if it is encrypted, and {PACKED_FORMAT_VERSION} if it is packed; upgrade kvorumctl"
         )));
     }
     serde_json::from_value(body).map_err(invalid)

@@ -9,12 +9,11 @@
 //! | `rules` | Users, roles and tenant limits |
 //! | `segment`, `envelope`, `witness` | An archive segment, its encrypted form, and what it records about its cluster |
 //! | `ancestry`, `samples` | The evidence of which history an object belongs to |
-//! | `dead_records`, `key_digest`, `tenants` | Packed fields of a manifest |
+//! | `key_digest`, `tenants` | Encoded fields of a manifest |
 //! | `jumps` | The revisions that a cluster has skipped |
 //! | `label` | What a restore leaves in the cluster |
 
 pub(crate) mod ancestry;
-pub(crate) mod dead_records;
 pub(crate) mod entry;
 pub(crate) mod envelope;
 mod fields;
@@ -29,5 +28,5 @@ pub(crate) mod segment;
 pub(crate) mod tenants;
 pub(crate) mod witness;
 
-/// The zstd level of snapshots, segments and packed fields.
+/// The zstd level of snapshots, segments and encoded fields.
 pub(crate) const COMPRESSION_LEVEL: i32 = 1;

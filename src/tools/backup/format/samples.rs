@@ -18,7 +18,7 @@ use bytes::{Buf, Bytes};
 use kvorum_core::types::Revision;
 use kvorum_proto::mvccpb::KeyValue;
 use kvorum_proto::mvccpb::event::EventType;
-use kvorum_snapshot::{AuthImage, StoredRecord};
+use kvorum_snapshot::{AuthImage, StoredRecord, Summary};
 use prost::Message;
 
 use super::layout::{AuthVersion, Sample, Samples, short_digest};
@@ -26,7 +26,7 @@ use super::segment::Segment;
 use crate::encryption::{DigestKey, Keys};
 
 const OLDEST: usize = 16;
-const NEWEST: usize = 4;
+pub(crate) const NEWEST: usize = 4;
 const SPREAD_MAX: usize = 16;
 
 type Position = (i64, u32);
@@ -183,8 +183,23 @@ impl Sampler {
 
     /// `pair` is the decoded body. Its value is not needed.
     pub(crate) fn visit(&mut self, record: StoredRecord<'_>, pair: &KeyValue) {
+        self.visit_head(record, pair);
+        if !record.is_tombstone && !pair.key.is_empty() {
+            self.add_newest(record, pair);
+        }
+    }
+
+    /// Returns whether [`Self::visit_head`] reads the body of the next record, which is at this position.
+    pub(crate) fn needs_body(&self, position: Position) -> bool {
+        self.puts < OLDEST
+            || self.puts.is_multiple_of(self.stride)
+            || self.scan.records.contains_key(&position)
+    }
+
+    /// Like [`Self::visit`], for a caller that passes the last [`NEWEST`] puts to [`Self::add_newest`] at the end.
+    pub(crate) fn visit_head(&mut self, record: StoredRecord<'_>, pair: &KeyValue) {
         let position @ (revision, _) = (record.main.0, record.sub);
-        if record.body.is_empty() {
+        if pair.key.is_empty() {
             self.scan.bump_revision = revision;
             return;
         }
@@ -221,10 +236,20 @@ impl Sampler {
             self.stride *= 2;
         }
         self.puts += 1;
+    }
+
+    pub(crate) fn add_newest(&mut self, record: StoredRecord<'_>, pair: &KeyValue) {
         let reused = if self.newest.len() == NEWEST { self.newest.pop_front() } else { None };
-        let mut put = Put { position, pair: pair.clone(), ..reused.unwrap_or_default() };
-        body.clone_into(&mut put.body);
+        let mut put =
+            Put { position: (record.main.0, record.sub), pair: pair.clone(), ..reused.unwrap_or_default() };
+        record.body.clone_into(&mut put.body);
         self.newest.push_back(put);
+    }
+
+    /// Ends the scan of a whole snapshot.
+    pub(crate) fn finish_with(self, summary: &Summary) -> Scan {
+        let scan = self.finish(summary.revision, summary.compacted);
+        Scan { auth: AuthVersion::of(&summary.auth), rules: summary.auth.clone(), ..scan }
     }
 
     pub(crate) fn finish(self, revision: i64, compacted: i64) -> Scan {

@@ -18,7 +18,7 @@ use jiff::Timestamp;
 use kvorum_core::transfer::{FailureReason as Reason, TransferError};
 use kvorum_proto::mvccpb::event::EventType;
 use kvorum_proto::mvccpb::{Event, KeyValue};
-use kvorum_snapshot::{Checksum, StoredRecord, Summary};
+use kvorum_snapshot::Summary;
 use prost::Message;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc::Sender;
@@ -27,6 +27,7 @@ pub use crate::format::ancestry::Ancestry;
 pub use crate::format::jumps::{Jump, find_jumps};
 pub use outline::{ClusterIdentity, Inventory, Outline};
 
+use crate::base::{Base, Row};
 use crate::catalog::Catalog;
 use crate::catalog::withheld::Subject;
 use crate::error::Result;
@@ -35,11 +36,9 @@ use crate::format::segment::{TIME_RESOLUTION, from_micros};
 use crate::history::History;
 use crate::legacy::audit;
 use crate::progress::{Progress, silent};
-use crate::restore::input::Input;
 use crate::restore::plan::{self, Plan, Target};
 use crate::restore::{Selection, select};
 use crate::segments;
-use crate::snapshot_file::SnapshotFile;
 use crate::store::Store;
 
 const CONCURRENT_READS: usize = 4;
@@ -94,7 +93,7 @@ pub struct Reader {
     scratch: PathBuf,
     progress: Progress,
     /// The last snapshot with its path, because consecutive reads often need the same one.
-    downloaded: Cell<Option<(String, SnapshotFile)>>,
+    downloaded: Cell<Option<(String, Base)>>,
 }
 
 impl Reader {
@@ -252,16 +251,15 @@ impl Reader {
         records: &Sender<KeyValue>,
     ) -> Result<Summary> {
         let (range, records) = (range.clone(), records.clone());
-        let visit = move |(): &mut (), record: StoredRecord<'_>| {
-            if !revisions.contains(&record.main.0) {
+        let visit = move |(): &mut (), row: Row<'_>| {
+            if !revisions.contains(&row.revision()) {
                 return Ok(());
             }
-            let KeyOnly { key } = KeyOnly::decode(record.body).map_err(|error| undecodable(record, error))?;
-            // The record of a revision bump has no key.
+            let key = row.key()?;
             if key.is_empty() || !range.contains(&key) {
                 return Ok(());
             }
-            records.blocking_send(from_stored(record)?).map_err(|_| abandoned())
+            records.blocking_send(from_row(row)?).map_err(|_| abandoned())
         };
         Ok(self.scan(backup, (), visit).await?.1)
     }
@@ -270,19 +268,16 @@ impl Reader {
         &self,
         backup: &Manifest,
         state: S,
-        visit: impl FnMut(&mut S, StoredRecord<'_>) -> Result<()> + Send + 'static,
+        visit: impl FnMut(&mut S, Row<'_>) -> Result<()> + Send + 'static,
     ) -> Result<(S, Summary)> {
         let (path, progress) = (backup.snapshot_path(), &self.progress);
         let kept = self.downloaded.take().filter(|(kept, _)| *kept == path);
-        let file = match kept {
-            Some((_, file)) => file,
-            None => SnapshotFile::from_backup(&self.store, backup, &self.scratch, progress).await?,
+        let base = match kept {
+            Some((_, base)) => base,
+            None => Base::open(&self.store, backup, &self.scratch, progress).await?,
         };
-        // The download has verified the checksum.
-        let input =
-            Input { file, name: &backup.info.name, checksum: Checksum::Ignore, archive: None, progress };
-        let result = input.scan("Searching", input.checksum, state, visit).await;
-        self.downloaded.set(Some((path, input.file)));
+        let result = base.scan("Searching", progress, state, visit).await;
+        self.downloaded.set(Some((path, base)));
         result
     }
 
@@ -326,30 +321,21 @@ fn first_backup_from<'a>(history: &History<'a>, revision: i64) -> Option<&'a Man
     found.map(|backup| &backup.manifest)
 }
 
-/// Decodes the key of a [`KeyValue`] without copying its value.
-#[derive(Message)]
-struct KeyOnly {
-    #[prost(bytes = "vec", tag = "1")]
-    key: Vec<u8>,
-}
-
 /// Converts a watch event to a record.
 pub fn from_event(event: Event) -> Option<KeyValue> {
     let is_put = event.r#type() == EventType::Put;
     event.kv.map(|pair| if is_put { pair } else { deletion(pair.mod_revision, pair) })
 }
 
-fn from_stored(record: StoredRecord<'_>) -> Result<KeyValue> {
-    let pair = KeyValue::decode(record.body).map_err(|error| undecodable(record, error))?;
-    Ok(if record.is_tombstone { deletion(record.main.0, pair) } else { pair })
+fn from_row(row: Row<'_>) -> Result<KeyValue> {
+    let record = row.to_record()?;
+    // A slice of the record would keep its whole buffer for as long as the key.
+    let pair = KeyValue::decode(&record.key_value[..]).map_err(|error| row.damaged(error))?;
+    Ok(if record.tombstone { deletion(record.revision, pair) } else { pair })
 }
 
 fn deletion(mod_revision: i64, pair: KeyValue) -> KeyValue {
     KeyValue { key: pair.key, mod_revision, ..KeyValue::default() }
-}
-
-fn undecodable(record: StoredRecord<'_>, error: prost::DecodeError) -> TransferError {
-    Reason::BackupCorrupt.error(format!("revision {} of a backup is damaged: {error}", record.main))
 }
 
 fn abandoned() -> TransferError {

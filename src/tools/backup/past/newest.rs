@@ -4,9 +4,9 @@ use std::collections::VecDeque;
 
 use kvorum_core::transfer::FailureReason;
 use kvorum_proto::mvccpb::KeyValue;
-use kvorum_snapshot::StoredRecord;
 
-use super::{Reader, from_event, from_stored};
+use super::{Reader, from_event, from_row};
+use crate::base::Row;
 use crate::error::Result;
 use crate::segments;
 
@@ -58,9 +58,9 @@ impl Reader {
             }
         }
         if let Some(backup) = backup.filter(|_| newest.puts.is_empty()) {
-            let visit = |newest: &mut Newest, record: StoredRecord<'_>| {
-                if !record.body.is_empty() {
-                    newest.add(from_stored(record)?);
+            let visit = |newest: &mut Newest, row: Row<'_>| {
+                if !row.key()?.is_empty() {
+                    newest.add(from_row(row)?);
                 }
                 Ok(())
             };

@@ -14,6 +14,7 @@ use bytes::{Buf, BufMut};
 use kvorum_core::transfer::{FailureReason as Reason, TransferError};
 use kvorum_proto::kvorumpb::Record;
 use kvorum_proto::mvccpb::KeyValue;
+use kvorum_snapshot::packed::{PackedRecord, head_of};
 use kvorum_transfer::load::size::stored_bytes;
 use prost::Message;
 
@@ -123,24 +124,36 @@ impl LiveFinder {
         self.records
     }
 
-    pub(super) fn add(&mut self, record: &Record) -> Result<()> {
-        let (index, revision) = (self.records, record.revision);
+    /// Counts a record that is known not to be live.
+    pub(super) fn skip(&mut self) {
         self.records += 1;
+    }
+
+    pub(super) fn add(&mut self, record: &Record) -> Result<()> {
         // `etcdutl snapshot restore --bump-revision` writes an empty record.
         if record.key_value.is_empty() && !record.tombstone {
+            self.skip();
             return Ok(());
         }
         let pair = KeyValue::decode(record.key_value.clone()).ok();
         let pair = pair.filter(|pair| !pair.key.is_empty() && (record.tombstone || pair.version > 0));
-        let pair = pair.ok_or_else(|| self.damaged(revision, "does not hold a key-value"))?;
-        let version = if record.tombstone { 0 } else { pair.version };
-        let entry = Entry {
-            index,
-            revision,
-            create_revision: pair.create_revision,
-            version,
-            bytes: stored_bytes(record),
-        };
+        let pair = pair.ok_or_else(|| self.damaged(record.revision, "does not hold a key-value"))?;
+        self.add_pair(record.revision, record.tombstone, &pair, stored_bytes(record))
+    }
+
+    pub(super) fn add_packed(&mut self, record: &PackedRecord) -> Result<()> {
+        if record.key().is_empty() {
+            self.skip();
+            return Ok(());
+        }
+        self.add_pair(record.main.0, record.is_tombstone, &head_of(record), record.quota_bytes())
+    }
+
+    fn add_pair(&mut self, revision: i64, is_tombstone: bool, pair: &KeyValue, bytes: u64) -> Result<()> {
+        let version = if is_tombstone { 0 } else { pair.version };
+        let entry =
+            Entry { index: self.records, revision, create_revision: pair.create_revision, version, bytes };
+        self.records += 1;
         let key = digest(&SHA256, &pair.key).as_ref().get_u128();
         let partition = &mut self.partitions[key as usize % PARTITIONS];
         entry.encode(key, &mut partition.buffer);
@@ -221,7 +234,7 @@ mod tests {
                 continue;
             }
             let key_value = pair.encode_to_vec().into();
-            records.push(Record { revision, sub_revision: 0, tombstone: !is_put, key_value });
+            records.push(Record { revision, tombstone: !is_put, key_value, ..Default::default() });
         }
         (records, live.into_values().map(|(index, ..)| index).collect())
     }

@@ -5,7 +5,7 @@
 pub(crate) mod access;
 mod bump;
 pub(crate) mod caveat;
-pub(crate) mod input;
+mod input;
 mod live;
 pub(crate) mod lower;
 pub(crate) mod plan;
@@ -14,7 +14,6 @@ mod replay;
 pub(crate) mod select;
 pub(crate) mod served;
 mod settings;
-mod stream;
 mod tenants;
 pub(crate) mod time;
 pub(crate) mod withheld;
@@ -32,13 +31,13 @@ use kvorum_transfer::load::{self, LoadError, Promotion};
 pub use bump::Bump;
 use bump::{SAFE_LIMIT, Seen};
 use caveat::Caveat;
-use input::{Input, Loaded, Survey};
+use input::{Extra, Input, Loaded, Survey};
 use plan::{Plan, Target};
 use settings::Settings;
-use stream::Streamed;
 pub(crate) use tenants::is_tenant_warning;
 use withheld::Purpose;
 
+use crate::base::Base;
 use crate::catalog::Catalog;
 use crate::catalog::withheld::Withheld;
 use crate::encryption::Identities;
@@ -196,9 +195,11 @@ pub(crate) async fn preview(
     progress: &Progress,
 ) -> Result<Preview> {
     let Planned { store, plan, .. } = planned;
-    let input = Input::download(store, plan, scratch, progress).await?;
-    input.file.scan(&plan.base.snapshot_path(), None, progress).await?;
-    let survey = input.survey_live(scratch, false).await?;
+    let input = Input::open(store, plan, scratch, progress).await?;
+    if let Base::File { file, .. } = &input.base {
+        file.scan(&plan.base.snapshot_path(), None, progress).await?;
+    }
+    let survey = input.survey_live(scratch, Extra::VerifyAll).await?;
     let settings = Settings::read(planned, accepted, scratch, progress).await?;
     let question = settings.check(&survey.base.auth, accepted).err().map(|refusal| refusal.message);
     Ok(Preview {
@@ -272,7 +273,7 @@ impl Restore<'_> {
         // Clients may have seen any revision in the store, including those after the target.
         let seen = Seen::in_store(catalog, self.options.above_revision).lowered_if(lowers);
         let settings = self.read_settings(planned).await?;
-        let may_stream = settings.check_version(plan.base.auth, &self.options.accepted)?;
+        settings.check_version(plan.base.auth, &self.options.accepted)?;
         let mut label = Label {
             restore_id: self.options.source.id(),
             time: Some(self.start_time.max(seen.newest_time)),
@@ -282,14 +283,8 @@ impl Restore<'_> {
         };
         label.caveats.extend(settings.access.has_newer().then(|| access::NEWER_MARK.to_owned()));
         label.caveats.extend(settings.access.has_unreadable().then(|| Caveat::UnreadableRules.code()));
-        if may_stream && let Some(streamed) = self.prepare_stream(planned, &seen).await? {
-            let label = self.add_revision_caveats(label.clone(), &seen, plan.revision)?;
-            if let Some(loaded) = streamed.load(self.client, &label.to_string(), scratch).await? {
-                return self.promote(loaded, &plan.base.info.name, &seen, label, &settings).await;
-            }
-        }
-        let input = Input::download(store, plan, scratch, self.progress).await?;
-        let survey = self.survey(&input, lowers).await?;
+        let mut input = Input::open(store, plan, scratch, self.progress).await?;
+        let survey = self.survey(&mut input, self.renumbers(&seen, plan.revision)).await?;
         self.import(&input, survey, seen, label, &settings).await
     }
 
@@ -313,18 +308,6 @@ impl Restore<'_> {
         Ok(settings)
     }
 
-    /// A stream begins its import before the data is verified. So it is not used on a cluster that serves clients, or
-    /// that has a complete import to lose.
-    async fn prepare_stream<'a>(&'a self, planned: Planned<'a>, seen: &Seen) -> Result<Option<Streamed<'a>>> {
-        if self.options.bump.keeps_history()
-            || self.renumbers(seen, planned.plan.revision)
-            || !matches!(load::status(self.client).await?.phase(), Phase::Waiting | Phase::Loading)
-        {
-            return Ok(None);
-        }
-        Streamed::prepare(planned.store, planned.plan, self.quota().await, self.progress).await
-    }
-
     async fn import_snapshot(
         &self,
         store: Option<&StoreConfig>,
@@ -337,15 +320,16 @@ impl Restore<'_> {
             Some(store) => SnapshotFile::from_object(&store.open()?, path, scratch, progress).await?,
             None => SnapshotFile::from_file(path, identities, scratch, progress).await?,
         };
-        let input = Input { file, name: path, checksum, archive: None, progress };
+        let local_path = file.path();
+        let mut input =
+            Input { base: Base::File { file, name: path.to_owned(), checksum }, archive: None, progress };
         let lowers = self.options.bump == Bump::Lower;
-        let survey = self.survey(&input, lowers).await?;
+        let survey = self.survey(&mut input, lowers).await?;
         let seen =
             Seen::new([(survey.base.revision, modified)], self.options.above_revision).lowered_if(lowers);
         let mut label =
             Label { restore_id: self.options.source.id(), role: self.options.role, ..Label::default() };
         label.caveats.extend(self.declared_mark());
-        let local_path = input.file.path();
         let fences = load::blocking(move || kvorum_snapshot::fences(&local_path)).await;
         label.caveats.extend(fences.is_ok_and(|ids| !ids.is_empty()).then(|| Caveat::Fenced.code()));
         let mut settings = Settings::default();
@@ -353,12 +337,23 @@ impl Restore<'_> {
         self.import(&input, survey, seen, label, &settings).await
     }
 
-    async fn survey(&self, input: &Input<'_>, lowers: bool) -> Result<Survey> {
-        if self.options.bump.keeps_history() {
-            input.survey_history().await
+    async fn survey(&self, input: &mut Input<'_>, may_renumber: bool) -> Result<Survey> {
+        let scratch = &self.options.scratch_dir;
+        let survey = if self.options.bump.keeps_history() {
+            input.survey_history().await?
+        } else if may_renumber {
+            input.survey_live(scratch, Extra::ListRevisions).await?
+        } else if let Some(survey) = input.survey_header().await? {
+            // The import begins before the records are verified, which must not cost the cluster a complete one.
+            if !matches!(load::status(self.client).await?.phase(), Phase::Waiting | Phase::Loading) {
+                input.base.scan("Checking", self.progress, (), |(), _| Ok(())).await?;
+            }
+            survey
         } else {
-            input.survey_live(&self.options.scratch_dir, lowers).await
-        }
+            input.survey_live(scratch, Extra::Nothing).await?
+        };
+        input.base.set_verified();
+        Ok(survey)
     }
 
     async fn import(
@@ -379,7 +374,7 @@ impl Restore<'_> {
         }
         let label = self.add_revision_caveats(label, &seen, survey.replay.revision)?;
         let loaded = input.load(self.client, &label.to_string(), survey).await?;
-        self.promote(loaded, input.name, &seen, label, settings).await
+        self.promote(loaded, input.base.name(), &seen, label, settings).await
     }
 
     /// Returns whether the keys of this revision get lower ones.

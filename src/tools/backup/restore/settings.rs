@@ -62,13 +62,13 @@ impl Settings {
         accepted.require_all(self.risks(point, accepted))
     }
 
-    /// Does the same from a manifest, before any download. Returns false if the answer depends on the point's users.
-    pub(super) fn check_version(&self, point: Option<AuthVersion>, accepted: &Accepted) -> Result<bool> {
-        let Some(AuthVersion { revision, enabled }) = point else { return Ok(false) };
+    /// Does the same from a manifest, before any download. It stays quiet if the answer depends on the point's users.
+    pub(super) fn check_version(&self, point: Option<AuthVersion>, accepted: &Accepted) -> Result<()> {
+        let Some(AuthVersion { revision, enabled }) = point else { return Ok(()) };
         let risks = self.risks(&AuthImage { revision, enabled, ..AuthImage::default() }, accepted);
         if risks.iter().any(|(risk, _)| *risk == Risk::OpenAccess) {
-            return Ok(false);
+            return Ok(());
         }
-        accepted.require_all(risks).map(|()| true)
+        accepted.require_all(risks)
     }
 }

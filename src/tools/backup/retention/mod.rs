@@ -29,7 +29,7 @@ use crate::progress::silent;
 use crate::scanner::check_backup;
 use crate::store::Store;
 use plan::Deletions;
-pub(crate) use plan::Scope;
+pub(crate) use plan::{ACTIVE_CHAIN_AGE, Scope};
 
 /// An upload that has not grown for this long was left by a crash.
 const STALE_UPLOAD_AGE: Duration = Duration::from_mins(10);

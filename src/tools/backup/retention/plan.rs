@@ -16,7 +16,7 @@ use crate::format::rules::RulesName;
 use crate::history::{ANCESTOR_SILENCE, Histories, History};
 
 /// A chain that was extended this recently may still be in use. It is twice the longest flush interval.
-pub(super) const ACTIVE_CHAIN_AGE: Duration = Duration::from_hours(2);
+pub(crate) const ACTIVE_CHAIN_AGE: Duration = Duration::from_hours(2);
 /// A snapshot that has had no manifest for this long was left by a crash.
 const ABANDONED_SNAPSHOT_AGE: Duration = Duration::from_hours(24);
 

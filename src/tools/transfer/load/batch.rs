@@ -7,6 +7,10 @@ use prost::Message;
 /// The most that a tag and a length add to a message in a repeated field.
 const FRAMING_BYTES: usize = 6;
 
+pub(super) fn framed_len(item: &impl Message) -> usize {
+    item.encoded_len() + FRAMING_BYTES
+}
+
 pub(super) struct Batcher<T> {
     limit: usize,
     items: Vec<T>,
@@ -20,9 +24,13 @@ impl<T: Message + Clone> Batcher<T> {
 
     /// Adds items that must stay together, and returns the previous batch if they do not fit in it.
     pub(super) fn push(&mut self, group: &[T]) -> Option<Vec<T>> {
-        let bytes: usize = group.iter().map(|item| item.encoded_len() + FRAMING_BYTES).sum();
+        self.push_sized(group.iter().cloned(), group.iter().map(framed_len).sum())
+    }
+
+    /// Like [`Self::push`], for items that count this many bytes.
+    pub(super) fn push_sized(&mut self, group: impl IntoIterator<Item = T>, bytes: usize) -> Option<Vec<T>> {
         let full = if self.bytes + bytes > self.limit { self.flush() } else { None };
-        self.items.extend_from_slice(group);
+        self.items.extend(group);
         self.bytes += bytes;
         full
     }

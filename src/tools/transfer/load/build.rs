@@ -11,6 +11,7 @@ use prost::Message;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
+use super::batch::framed_len;
 use super::{Import, LOADS_IN_FLIGHT, LoadError, Sink};
 
 const BUILD_FEATURE_LEVEL: u32 = 3;
@@ -53,7 +54,10 @@ impl Import {
             let (renewal, builder) = (pb::PrepareRequest { build, ..prepare }, self.target.position());
             // The outer error is the cluster's, and the inner one the reader's.
             let attempt = async {
-                let (sink, batches) = Sink::new(self.batch_bytes(), None);
+                let (mut sink, batches) = Sink::new(self.batch_bytes(), None);
+                // The member that responds becomes the builder.
+                let started = self.target.call(&pb::BuildRequest { build, ..Default::default() }).await?;
+                sink.accepts_frames = started.accepts_frames;
                 let sent = sink.feed(&read, self.upload(build, batches)).await?;
                 match sent.and_then(|(records, output)| Ok((check(records, &output)?, records, output))) {
                     Ok((revision, records, output)) => {
@@ -127,14 +131,13 @@ impl Import {
         build: u64,
         mut batches: mpsc::Receiver<Vec<pb::Record>>,
     ) -> Result<u64, LoadError> {
-        self.target.call(&pb::BuildRequest { build, ..Default::default() }).await?;
         let (mut count, mut offset) = (0, 0);
         let parts = stream::poll_fn(|context| batches.poll_recv(context)).flat_map(|records| {
             count += records.len() as u64;
             stream::iter(encode(&records, self.batch_bytes()))
         });
         let calls = parts.map(|data| {
-            let request = pb::BuildRequest { build, offset, data };
+            let request = pb::BuildRequest { build, offset, checksum: Some(crc32c::crc32c(&data)), data };
             offset += request.data.len() as u64;
             async move { self.target.call(&request).await.map(drop) }
         });
@@ -155,7 +158,7 @@ impl Import {
 
 /// Returns the records in parts of at most `part_bytes`.
 fn encode(records: &[pb::Record], part_bytes: usize) -> Vec<Bytes> {
-    let mut data = Vec::with_capacity(part_bytes);
+    let mut data = Vec::with_capacity(records.iter().map(framed_len).sum());
     for record in records {
         record.encode_length_delimited(&mut data).expect("a vector grows");
     }

@@ -19,7 +19,7 @@ use super::{LIMIT, Model, seeds};
 /// The start and the end of the keys of each kind of object.
 const KINDS: [(&str, &str); 8] = [
     ("db/backups/", "/manifest.json"),
-    ("db/backups/", ".db.zst"),
+    ("db/backups/", "b.zst"),
     ("db/archive/", "/chain.json"),
     ("db/archive/", ".zst"),
     ("db/histories/", ".role.json"),

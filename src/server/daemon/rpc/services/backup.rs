@@ -1,10 +1,11 @@
-//! The Backup service, which gives an archiver the state that has no revisions.
+//! The Backup service, which streams packed backups, and gives an archiver the state that has no revisions.
 
 use std::sync::Arc;
 
 use aws_lc_rs::digest::{Context, SHA256};
 use bytes::Bytes;
 use kvorum_core::feature::FeatureLevel;
+use kvorum_proto::etcdserverpb::SnapshotResponse;
 use kvorum_proto::kvorumpb as pb;
 use kvorum_raft::Error;
 use kvorum_state::auth::{AuthImage, AuthStore};
@@ -12,26 +13,42 @@ use prost::Message;
 use tonic::Status;
 
 use super::consensus::Consensus;
-use crate::rpc::pipeline::dispatch::Call;
+use super::snapshot::Snapshots;
+use crate::rpc::pipeline::dispatch::{Call, ResponseStream};
 use crate::rpc::wire::header::Headers;
 use crate::rpc::wire::status;
 
 pub(super) struct Backup {
     pub(super) headers: Headers,
     pub(super) consensus: Consensus,
+    pub(super) snapshots: Snapshots,
 }
 
 impl Backup {
+    fn require_level(&self, what: &'static str) -> Result<(), Status> {
+        let (needed, current) = (FeatureLevel::RULES, self.headers.state.feature_level());
+        if current < needed {
+            return Err(status::of_raft(Error::FeatureLevelTooLow { what, needed, current }));
+        }
+        Ok(())
+    }
+
+    /// A cluster that can still roll back must not store what the earlier release cannot restore.
+    pub(super) async fn pack(
+        self: Arc<Self>,
+        _: Call<pb::PackRequest>,
+    ) -> Result<ResponseStream<SnapshotResponse>, Status> {
+        self.require_level("Pack")?;
+        self.snapshots.pack()
+    }
+
     pub(super) async fn rules(
         self: Arc<Self>,
         call: Call<pb::RulesRequest>,
     ) -> Result<pb::RulesResponse, Status> {
         self.consensus.read_index().await?;
+        self.require_level("Rules")?;
         let state = &self.headers.state;
-        let (needed, current) = (FeatureLevel::RULES, state.feature_level());
-        if current < needed {
-            return Err(status::of_raft(Error::FeatureLevelTooLow { what: "Rules", needed, current }));
-        }
         // This comes first, so that the rules include every change up to it.
         let (applied, _) = state.applied();
         let auth = state.auth();

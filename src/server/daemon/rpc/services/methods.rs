@@ -258,6 +258,7 @@ service! {
 service! {
     Backup: backup_server::{Backup, BackupServer};
     Unary "Rules" rules(kvorumpb::RulesRequest) -> kvorumpb::RulesResponse, read;
+    ServerStream "Pack" pack(kvorumpb::PackRequest) -> PackStream<pb::SnapshotResponse>, snapshot;
 }
 
 service! {

@@ -278,11 +278,12 @@ impl Services {
         reads: Arc<Reads>,
         forwarder: Arc<Forwarder>,
     ) {
+        let snapshots = Snapshots::new(self.headers(), self.metrics.clone(), self.draining.clone());
         let maintenance = Maintenance {
             headers: self.headers(),
             handle: self.handle.clone(),
             consensus: self.consensus(),
-            snapshots: Snapshots::new(self.headers(), self.metrics.clone(), self.draining.clone()),
+            snapshots: snapshots.clone(),
             reads: reads.clone(),
             quota_bytes: self.limits.quota_bytes,
             metrics: self.metrics.clone(),
@@ -304,7 +305,7 @@ impl Services {
         Arc::new(usage).register(routes, dispatcher);
         Arc::new(Timeline { headers: self.headers(), consensus: self.consensus() })
             .register(routes, dispatcher);
-        Arc::new(Backup { headers: self.headers(), consensus: self.consensus() })
+        Arc::new(Backup { headers: self.headers(), consensus: self.consensus(), snapshots })
             .register(routes, dispatcher);
         Arc::new(maintenance).register(routes, dispatcher);
         Arc::new(auth).register(routes, dispatcher);

@@ -1,4 +1,4 @@
-//! `Maintenance.Snapshot`: streams this member's applied state as an etcd snapshot.
+//! `Maintenance.Snapshot` and `Backup.Pack`: stream this member's applied state as an etcd snapshot or a packed backup.
 //!
 //! A blocking thread encodes a frozen view of the state into a short queue, so it runs at the client's speed.
 
@@ -9,12 +9,14 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
-use kvorum_proto::etcdserverpb::SnapshotResponse;
+use kvorum_core::types::Revision;
+use kvorum_proto::etcdserverpb::{ResponseHeader, SnapshotResponse};
+use kvorum_snapshot::packed::Pack;
 use kvorum_snapshot::{Export, STORAGE_VERSION};
-use kvorum_state::apply::Checkpoint;
+use kvorum_state::apply::{Checkpoint, Packing};
 use kvorum_telemetry::metrics::Metrics;
 use tokio::sync::mpsc::error::SendTimeoutError;
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
@@ -33,6 +35,9 @@ const CHUNK_BYTES: usize = 32 * 1024;
 const BATCH_BYTES: usize = 8 * CHUNK_BYTES;
 const QUEUED_BATCHES: usize = 2;
 
+type SnapshotChunks = BoxStream<'static, Result<SnapshotResponse, Status>>;
+
+#[derive(Clone)]
 pub(super) struct Snapshots {
     headers: Headers,
     metrics: Metrics,
@@ -46,20 +51,42 @@ impl Snapshots {
     }
 
     /// Starts a save. Needs no leader, so it also works after quorum loss.
-    pub(super) async fn save(&self) -> Result<BoxStream<'static, Result<SnapshotResponse, Status>>, Status> {
-        let slot = Arc::clone(&self.slots).try_acquire_owned().map_err(|_| {
+    pub(super) async fn save(&self) -> Result<SnapshotChunks, Status> {
+        let slot = self.take_slot()?;
+        let state = self.headers.handle.checkpoint().await.map_err(status::of_raft)?;
+        let header = self.headers.at(state.revision());
+        Ok(self.spawn(slot, move |writer| send(&state, ChunkWriter { header, ..writer })))
+    }
+
+    /// Like [`Self::save`], for a packed backup.
+    pub(super) fn pack(&self) -> Result<SnapshotChunks, Status> {
+        let headers = self.headers.clone();
+        Ok(self.spawn(self.take_slot()?, move |writer| {
+            let packing = headers.state.start_packing().ok_or(ErrorKind::ConnectionAborted)?;
+            let header = headers.at(packing.checkpoint.revision());
+            send_packed(packing, ChunkWriter { header, ..writer })
+        }))
+    }
+
+    fn take_slot(&self) -> Result<OwnedSemaphorePermit, Status> {
+        Arc::clone(&self.slots).try_acquire_owned().map_err(|_| {
             RefusalCause::TooManySnapshots.status(format!(
                 "this member is already sending {CONCURRENT_SAVES_MAX} snapshots; retry later or use another member"
             ))
-        })?;
-        let state = self.headers.handle.checkpoint().await.map_err(status::of_raft)?;
-        let mut header = self.headers.at(state.revision());
+        })
+    }
+
+    fn spawn(
+        &self,
+        slot: OwnedSemaphorePermit,
+        send: impl FnOnce(ChunkWriter) -> io::Result<()> + Send + 'static,
+    ) -> SnapshotChunks {
         let (queue, batches) = mpsc::channel(QUEUED_BATCHES);
         let writer = ChunkWriter::new(queue, self.draining.clone(), STALL_TIMEOUT);
         let seconds = self.metrics.disk.backend_snapshot.clone();
         let task = tokio::task::spawn_blocking(move || {
             let (_slot, started) = (slot, Instant::now());
-            let result = send(&state, writer);
+            let result = send(writer);
             seconds.observe(started.elapsed());
             result.inspect_err(|error| tracing::warn!(%error, "failed to send database snapshot to client"))
         });
@@ -67,20 +94,42 @@ impl Snapshots {
             let error = result.unwrap_or_else(|panic| Err(io::Error::other(panic))).err();
             std::future::ready(error.map(|error| Err(to_status(&error))))
         });
-        // The first response states the snapshot's revision.
-        let chunks = ReceiverStream::new(batches)
-            .flat_map(stream::iter)
-            .map(move |chunk| SnapshotResponse { header: header.take(), ..chunk });
-        Ok(chunks.map(Ok).chain(failure).boxed())
+        ReceiverStream::new(batches).flat_map(stream::iter).map(Ok).chain(failure).boxed()
     }
 }
 
 fn send(state: &Checkpoint, mut writer: ChunkWriter) -> io::Result<()> {
-    let (started, export) = (Instant::now(), Export::new(state)?);
-    let total_bytes = export.database_size();
-    tracing::info!(total_bytes, revision = state.revision().0, "sending database snapshot to client");
-    writer.remaining_bytes = total_bytes;
-    export.write_to(&mut writer)?;
+    let export = Export::new(state)?;
+    writer.remaining_bytes = export.database_size();
+    log_sending(writer.remaining_bytes, state.revision(), || export.write_to(&mut writer))
+}
+
+fn send_packed(packing: Packing<'_>, mut writer: ChunkWriter) -> io::Result<()> {
+    let total_bytes = packing.packer.remaining_bytes();
+    log_sending(total_bytes, packing.checkpoint.revision(), || {
+        // The client takes the backup's time from the first response, so that must not wait for the key index.
+        writer.send(vec![SnapshotResponse { remaining_bytes: total_bytes, ..Default::default() }])?;
+        let mut pack = Pack::new(packing)?;
+        while let Some(piece) = pack.next_piece()? {
+            let respond = |chunk| SnapshotResponse {
+                remaining_bytes: pack.remaining_bytes(),
+                blob: piece.slice_ref(chunk),
+                ..Default::default()
+            };
+            piece.chunks(2 * BATCH_BYTES).try_for_each(|chunk| writer.send(vec![respond(chunk)]))?;
+        }
+        Ok(())
+    })
+}
+
+fn log_sending(
+    total_bytes: u64,
+    revision: Revision,
+    send: impl FnOnce() -> io::Result<()>,
+) -> io::Result<()> {
+    let started = Instant::now();
+    tracing::info!(total_bytes, revision = revision.0, "sending database snapshot to client");
+    send()?;
     tracing::info!(total_bytes, took = ?started.elapsed(), "successfully sent database snapshot to client");
     Ok(())
 }
@@ -98,6 +147,8 @@ struct ChunkWriter {
     queue: mpsc::Sender<Vec<SnapshotResponse>>,
     draining: CancellationToken,
     stall_timeout: Duration,
+    /// The first response states the snapshot's revision.
+    header: Option<ResponseHeader>,
     batch: Vec<u8>,
     /// As in etcd, this excludes the checksum.
     remaining_bytes: u64,
@@ -109,7 +160,26 @@ impl ChunkWriter {
         draining: CancellationToken,
         stall_timeout: Duration,
     ) -> Self {
-        Self { queue, draining, stall_timeout, batch: Vec::new(), remaining_bytes: 0 }
+        Self { queue, draining, stall_timeout, header: None, batch: Vec::new(), remaining_bytes: 0 }
+    }
+
+    fn send(&mut self, mut responses: Vec<SnapshotResponse>) -> io::Result<()> {
+        if let Some(first) = responses.first_mut() {
+            first.header = self.header.take();
+        }
+        let send = self.draining.run_until_cancelled(self.queue.send_timeout(responses, self.stall_timeout));
+        let (kind, message) = match tokio::runtime::Handle::current().block_on(send) {
+            Some(Ok(())) => return Ok(()),
+            Some(Err(SendTimeoutError::Timeout(_))) => (
+                ErrorKind::TimedOut,
+                format!("the client read no snapshot data for {:?}", self.stall_timeout),
+            ),
+            Some(Err(SendTimeoutError::Closed(_))) => {
+                (ErrorKind::BrokenPipe, "the client disconnected".to_owned())
+            }
+            None => (ErrorKind::ConnectionAborted, "the server is stopping".to_owned()),
+        };
+        Err(io::Error::new(kind, message))
     }
 }
 
@@ -135,19 +205,7 @@ impl Write for ChunkWriter {
                 version: STORAGE_VERSION.to_owned(),
             });
         }
-        let send = self.draining.run_until_cancelled(self.queue.send_timeout(responses, self.stall_timeout));
-        let (kind, message) = match tokio::runtime::Handle::current().block_on(send) {
-            Some(Ok(())) => return Ok(()),
-            Some(Err(SendTimeoutError::Timeout(_))) => (
-                ErrorKind::TimedOut,
-                format!("the client read no snapshot data for {:?}", self.stall_timeout),
-            ),
-            Some(Err(SendTimeoutError::Closed(_))) => {
-                (ErrorKind::BrokenPipe, "the client disconnected".to_owned())
-            }
-            None => (ErrorKind::ConnectionAborted, "the server is stopping".to_owned()),
-        };
-        Err(io::Error::new(kind, message))
+        self.send(responses)
     }
 }
 

@@ -278,6 +278,7 @@ impl Standby {
                 records: self.builder.records(build.id),
             }),
             adopted_build: import.adopted.map_or(0, |adopted| adopted.build),
+            accepts_frames: true,
             seal: import.seal.map_or(pb::SealKind::None, Seal::kind).into(),
             switch: import.switch.map(|switch| switch.describe(&self.headers.state.auth())),
         }

@@ -7,6 +7,7 @@ mod compression;
 mod corruption;
 mod crash;
 mod member;
+mod packed;
 mod repair;
 mod tenants;
 mod transfer;

@@ -206,7 +206,9 @@ impl Node {
         // The parts overlap, as they do after a retry.
         for offset in (0..stream.len()).step_by(777) {
             let data = stream[offset..stream.len().min(offset + 1000)].to_vec().into();
-            builder.push(&pb::BuildRequest { build: build.id, offset: offset as u64, data }).unwrap();
+            builder
+                .push(&pb::BuildRequest { build: build.id, offset: offset as u64, data, checksum: None })
+                .unwrap();
         }
         let revision = source.applier.state().store().revision().0;
         let request =

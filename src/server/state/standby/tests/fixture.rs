@@ -120,6 +120,7 @@ impl Node {
             records.push(pb::Record {
                 revision: record.main.0,
                 sub_revision: record.sub,
+                packed_key_value: Default::default(),
                 tombstone: record.is_tombstone,
                 key_value: record.body.to_vec().into(),
             });

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use kvorum_backup::{ArchiveEvent, Archiver, Keys, Monitor, StoreConfig};
+use kvorum_backup::{ArchiveEvent, Archiver, Format, Keys, Monitor, StoreConfig};
 use kvorum_core::duration::GoDuration;
 use kvorum_core::transfer::{Risk, SaveResult, TransferError};
 
@@ -70,6 +70,23 @@ impl EncryptionOptions {
 }
 
 #[derive(clap::Args)]
+struct FormatOptions {
+    /// auto stores a packed backup from feature level 5; etcd stores a snapshot that `zstd -d` unpacks (default: auto)
+    #[arg(long)]
+    format: Option<String>,
+}
+
+impl FormatOptions {
+    fn read(&self) -> Result<Format, TransferError> {
+        match self.format.clone().or_else(variables::format).as_deref() {
+            None | Some("auto") => Ok(Format::Auto),
+            Some("etcd") => Ok(Format::Etcd),
+            Some(other) => Err(invalid(format!("--format is {other:?}; use auto or etcd"))),
+        }
+    }
+}
+
+#[derive(clap::Args)]
 #[command(next_help_heading = "Backup")]
 struct SaveOptions {
     /// Name of the backup (default: the time and a random suffix)
@@ -78,6 +95,8 @@ struct SaveOptions {
     /// Schedule that owns the backup. A backup without one is never pruned
     #[arg(long)]
     schedule: Option<String>,
+    #[command(flatten)]
+    format: FormatOptions,
     #[command(flatten)]
     retention: RetentionOptions,
     #[command(flatten)]
@@ -111,7 +130,9 @@ impl SaveOptions {
             schedule: name("schedule", &self.schedule)?,
             request_id: name("id", &self.id)?,
             adopt: self.adopt,
+            format: self.format.read()?,
             for_auth_change: false,
+            first_base_of: None,
             place: variables::writer_place(),
             acknowledged: variables::acknowledged().into_iter().chain(self.acknowledge.clone()).collect(),
             answer: variables::answer(),
@@ -123,7 +144,7 @@ impl SaveOptions {
 }
 
 pub(super) fn save_command() -> Command {
-    online_with("save --store=<STORE>", "Uploads and verifies a compressed snapshot", save).details(
+    online_with("save --store=<STORE>", "Uploads and verifies a backup", save).details(
         "If the backup is stored but needs your attention, the exit status is 10 for a suspect backup, 11 for a cluster \
          whose role is undeclared, and 12 for a failed retention. With --result-file, it is 0.",
     )
@@ -186,6 +207,8 @@ struct ArchiveOptions {
     #[arg(long, default_value = "5s", value_parser = parse_duration)]
     flush_interval: Duration,
     #[command(flatten)]
+    format: FormatOptions,
+    #[command(flatten)]
     encryption: EncryptionOptions,
     /// IP address and port on which to serve /status
     #[arg(long, default_value = "", help_heading = OTHER)]
@@ -214,6 +237,7 @@ async fn archive(mut session: Session, options: ArchiveOptions) -> Result<(), Fa
             client,
             schedule: required_schedule(&options.schedule)?,
             flush_interval: check_flush_interval(options.flush_interval)?,
+            format: options.format.read()?,
             accepted: accept::read(&options.encryption.accept, &[Risk::Plaintext])?,
             place: variables::writer_place(),
             store: config.create()?,

@@ -109,7 +109,7 @@ impl Guarded for kvorumpb::TimelineRequest {
     }
 }
 
-rule!([pb::HashKvRequest, pb::SnapshotRequest, kvorumpb::HoldRequest, kvorumpb::RulesRequest] {
+rule!([pb::HashKvRequest, pb::SnapshotRequest, kvorumpb::HoldRequest, kvorumpb::RulesRequest, kvorumpb::PackRequest] {
     fn allows_backup(&self) -> bool {
         true
     }

@@ -52,7 +52,7 @@ availability! {
         election::CampaignRequest, election::ProclaimRequest, election::LeaderRequest, election::ResignRequest,
     ];
     Inspection: [kvorumpb::ActivityRequest, kvorumpb::PrefixesRequest, kvorumpb::TimelineRequest, kvorumpb::HoldRequest];
-    Export: [pb::SnapshotRequest, kvorumpb::ExportAuthRequest, kvorumpb::RulesRequest];
+    Export: [pb::SnapshotRequest, kvorumpb::ExportAuthRequest, kvorumpb::RulesRequest, kvorumpb::PackRequest];
     Always: [
         health::HealthCheckRequest, health::HealthListRequest,
         kvorumpb::TenantSetRequest, kvorumpb::TenantRemoveRequest, kvorumpb::TenantGetRequest,

@@ -187,7 +187,7 @@ describe!([
     pb::DefragmentRequest, pb::SnapshotRequest, pb::AuthEnableRequest, pb::AuthDisableRequest,
     kvorumpb::BeginRequest, kvorumpb::LoadRequest, kvorumpb::ReplayRequest, kvorumpb::StageRequest,
     kvorumpb::PrepareRequest, kvorumpb::BuildRequest,
-    kvorumpb::ExportAuthRequest,
+    kvorumpb::ExportAuthRequest, kvorumpb::PackRequest,
 ] {});
 
 impl Describe for pb::RangeRequest {

@@ -1,0 +1,3 @@
+#![no_main]
+
+kvorum_fuzz::target!(packed);
