@@ -31,10 +31,11 @@ costs: bench-programs ## benchmark the CPU of each feature against etcd and upda
 noisy-neighbour: bench-programs ## benchmark what one user's load does to another, beside etcd, and update docs/reference/benchmarks.md
 	$(BIN)/kvorum-bench noisy-neighbour $(COMPARED) --rounds 3 $(or $(BENCH_FLAGS),--out docs/reference/benchmarks.md)
 
-large-store: ## measure maintenance with 30 GB and update docs/reference/benchmarks.md (needs root); GB=n
+large-store: ## measure maintenance with 100 GB and update docs/reference/benchmarks.md (needs root); GB=n, ROWS=pods,objects,three
+	tests/tools/install.sh minio
 	$(PROGRAMS)
-	$(BIN)/kvorum-bench large-store --kvorum $(BIN)/kvorum --kvorumctl $(BIN)/kvorumctl \
-	  $(if $(GB),--gb $(GB) )--out docs/reference/benchmarks.md
+	$(BIN)/kvorum-bench large-store --kvorum $(BIN)/kvorum --kvorumctl $(BIN)/kvorumctl --minio $(TOOLS)/minio \
+	  $(if $(GB),--gb $(GB) )$(if $(ROWS),--rows $(ROWS) )--out docs/reference/benchmarks.md
 
 # Only the programs need the release profile, so the drivers of `figures` and `fleet` share their build with `make test`.
 figures: build ## benchmark the operator on Kubernetes and update docs/reference/benchmarks.md (needs root)

@@ -8,6 +8,7 @@
 #   install.sh kube         Kubernetes, CoreDNS, Helm 3 and 4, etcd 3.7 and Debian's container packages (needs root)
 #   install.sh all          etcd, kube, SeaweedFS and Prometheus (the default)
 #   install.sh stores       SeaweedFS and MinIO for S3, and Azurite for Azure (needs micromamba, and root if npm or curl is missing)
+#   install.sh minio        MinIO (needs micromamba)
 #   install.sh power-cuts   the programs of ext4 and XFS (needs root if they are missing)
 #   install.sh helm         Helm 4
 #   install.sh old-helms    Helm 3.14 and 3.9 (needs micromamba)
@@ -64,7 +65,7 @@ main() {
     etcd | kube | all | stores | helm | lint | faults | conformance | examples | clients | patroni) ;;
     benchmark | perf | cert-manager | prometheus | go | kvorum-0.7 | kvorum-0.7-optimized | publish) ;;
     test | test-slow | nextest | mdbook | browser | age | flux | gitops | policies | deny | old-helms | power-cuts | counts) ;;
-    availability | kube-clients | switch | fleet | push | dist | convert | packages | qemu | kubeadm | dockerfile | envtest) ;;
+    availability | kube-clients | switch | fleet | push | dist | convert | packages | qemu | kubeadm | dockerfile | envtest | minio) ;;
     *) fail "unknown tool set '$wanted': the sets are listed at the top of $0" ;;
   esac
 
@@ -124,6 +125,7 @@ main() {
       /usr/bin/python3 -c "import grpc" 2>/dev/null || apt_install python3-grpcio
       ;;
     kubeadm) install_parts kubeadm ;;
+    minio) install_parts minio ;;
     flux) install_parts flux ;;
     gitops) need_programs git jq redis-server; install_parts argocd velero flux flux-helm ;;
     policies) need_programs ipset; install_parts kube-router ;;

@@ -23,7 +23,12 @@ pub(crate) async fn run(binary: &str, arguments: &[&str]) -> Result<()> {
 
 /// Like [`run`], and returns the standard output.
 pub(crate) async fn capture(binary: &str, arguments: &[&str]) -> Result<Vec<u8>> {
-    let mut process = tokio::process::Command::new(binary);
+    capture_with(Command::new(binary), binary, arguments).await
+}
+
+/// Like [`capture`], with a command that starts `binary` in its own way.
+pub(crate) async fn capture_with(command: Command, binary: &str, arguments: &[&str]) -> Result<Vec<u8>> {
+    let mut process = tokio::process::Command::from(command);
     // These variables are meant for the user's own cluster and backups.
     for (variable, _) in std::env::vars_os() {
         if variable.as_encoded_bytes().starts_with(b"ETCDCTL_") {
@@ -32,7 +37,13 @@ pub(crate) async fn capture(binary: &str, arguments: &[&str]) -> Result<Vec<u8>>
     }
     let output = process.args(arguments).kill_on_drop(true).output().await?;
     let log = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "{binary} {} failed: {}", arguments.join(" "), log.trim_end());
+    ensure!(
+        output.status.success(),
+        "{binary} {} failed with {}: {}",
+        arguments.join(" "),
+        output.status,
+        log.trim_end()
+    );
     Ok(output.stdout)
 }
 

@@ -3,6 +3,7 @@
 //! Each workload gets a new cluster of Kvorum and then of etcd. A failed request or a wrong value fails the workload,
 //! and the results of the others are still written.
 
+mod backups;
 mod cost;
 mod delay;
 mod maintenance;
@@ -27,6 +28,8 @@ const FILL_CLIENTS: usize = 6;
 const PODS_PER_TRANSACTION: usize = 10;
 const SECTION: Section =
     Section { name: "bulk", heading: "# Moving data and distant members", replaces_page: false };
+const BACKUP_SECTION: Section =
+    Section { name: "backups", heading: "# Backup and restore", replaces_page: false };
 
 /// The figures of one server, each with the title of its workload.
 type Results = Vec<(String, Figures)>;
@@ -41,7 +44,7 @@ pub(crate) struct Flags {
     #[arg(long, default_value = "500", allow_hyphen_values = true)]
     mb: String,
     /// Comma-separated workloads to run
-    #[arg(long, value_delimiter = ',', default_value = "create,maintenance,delay")]
+    #[arg(long, value_delimiter = ',', default_value = "create,maintenance,delay,backups")]
     rows: Vec<Workload>,
     /// Markdown file in which to replace or append the results (default: standard output)
     #[arg(long, value_name = "PATH")]
@@ -55,10 +58,12 @@ pub(crate) struct Flags {
 enum Workload {
     /// Create Pods in bulk, and then update each
     Create,
-    /// Back up, bring a member back, replace a member and restore
+    /// Bring a member back, and replace a member
     Maintenance,
     /// Put and read with 2, 30 and 100 ms between the members
     Delay,
+    /// Back up and restore Pods, small values and incompressible values
+    Backups,
 }
 
 /// The settings of one server's measurements.
@@ -72,23 +77,28 @@ pub(crate) async fn run(flags: &Flags) -> Result<()> {
     let megabytes = parse_number("--mb", &flags.mb, 1.0..=30_000.0)?;
     let versions = flags.comparison.versions()?;
     let header = flags.comparison.header();
-    if flags.rows.contains(&Workload::Maintenance) {
+    if flags.rows.contains(&Workload::Backups) {
         flags.tools.check(&flags.comparison)?;
     }
     let pods = (megabytes * 1e6 / 2.0 / pods::pod(0, 0).len() as f64) as usize;
-    let (mut lines, mut errors) = (String::new(), Vec::new());
-    for workload in &flags.rows {
-        match compare_servers(flags, pods, *workload).await {
-            Ok(text) => lines += &text,
-            Err(error) => errors.push(format!("{error:#}")),
+    let mut errors = Vec::new();
+    let (backups, others): (Vec<_>, Vec<_>) =
+        flags.rows.iter().partition(|workload| **workload == Workload::Backups);
+    for (section, workloads) in [(SECTION, others), (BACKUP_SECTION, backups)] {
+        let mut lines = String::new();
+        for workload in workloads {
+            match compare_servers(flags, pods, workload).await {
+                Ok(text) => lines += &text,
+                Err(error) => errors.push(format!("{error:#}")),
+            }
         }
-    }
-    if !lines.is_empty() {
-        let text = format!(
-            "Measured on {versions}, with {pods} Pods, whose two versions take {megabytes} MB.\n{}.\n\n{header}{lines}",
-            machine::describe(),
-        );
-        SECTION.publish(flags.out.as_deref().unwrap_or_default(), &text, None)?;
+        if !lines.is_empty() {
+            let text = format!(
+                "Measured on {versions}, with {pods} Pods, whose two versions take {megabytes} MB.\n{}.\n\n{header}{lines}",
+                machine::describe(),
+            );
+            section.publish(flags.out.as_deref().unwrap_or_default(), &text, None)?;
+        }
     }
     ensure!(errors.is_empty(), "{}", errors.join("\n"));
     Ok(())
@@ -115,6 +125,7 @@ impl Contender<'_> {
             Workload::Create => self.create_pods().await,
             Workload::Maintenance => maintenance::measure(self).await,
             Workload::Delay => delay::measure(self).await,
+            Workload::Backups => backups::measure(self).await,
         }
     }
 

@@ -1,4 +1,4 @@
-//! A memory cgroup, v1 or v2, for one member.
+//! A memory cgroup, v1 or v2, for one member or tool.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -22,14 +22,14 @@ pub(crate) struct MemoryLimit {
 }
 
 /// Dropping it reports its peak anonymous memory and removes it.
-pub(super) struct Cgroup {
+pub(crate) struct Cgroup {
     member: String,
     path: PathBuf,
     sampler: Option<(Sender<()>, JoinHandle<u64>)>,
 }
 
 impl Cgroup {
-    pub(super) fn create(member: &str, limit: &MemoryLimit) -> Result<Cgroup> {
+    pub(crate) fn create(member: &str, limit: &MemoryLimit) -> Result<Cgroup> {
         let parent = limit.parent.clone().unwrap_or_else(default_parent);
         let unusable = |reason: &dyn std::fmt::Display| {
             anyhow!(
@@ -54,13 +54,20 @@ impl Cgroup {
     }
 
     /// Returns a command that runs `program` inside this cgroup.
-    pub(super) fn command(&self, program: &str) -> Command {
+    pub(crate) fn command(&self, program: &str) -> Command {
         let mut command = Command::new("sh");
         command
             .args(["-c", r#"echo $$ > "$0" && exec "$@""#])
             .arg(self.path.join("cgroup.procs"))
             .arg(program);
         command
+    }
+
+    /// Stops the sampling, and returns the peak anonymous memory in MiB. It returns `None` the next time.
+    pub(crate) fn take_peak(&mut self) -> Option<u64> {
+        let (stop, sampler) = self.sampler.take()?;
+        drop(stop);
+        Some(sampler.join().unwrap_or(0) >> 20)
     }
 
     pub(super) fn has_oom_kills(&self) -> bool {
@@ -71,9 +78,8 @@ impl Cgroup {
 
 impl Drop for Cgroup {
     fn drop(&mut self) {
-        if let Some((stop, sampler)) = self.sampler.take() {
-            drop(stop);
-            say(&format!("{}: peak anonymous memory {} MiB", self.member, sampler.join().unwrap_or(0) >> 20));
+        if let Some(peak) = self.take_peak() {
+            say(&format!("{}: peak anonymous memory {peak} MiB", self.member));
         }
         if let Err(error) = fs::remove_dir(&self.path) {
             say(&format!("warning: cannot remove the cgroup {}: {error}", self.path.display()));

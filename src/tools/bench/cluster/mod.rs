@@ -15,7 +15,7 @@ use tempfile::TempDir;
 
 use crate::output::say;
 use crate::wait::{SHORT_TIMEOUT, until};
-pub(crate) use cgroup::MemoryLimit;
+pub(crate) use cgroup::{Cgroup, MemoryLimit};
 pub(crate) use member::Member;
 pub(crate) use network::Network;
 use network::Proxy;

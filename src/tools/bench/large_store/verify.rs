@@ -4,20 +4,21 @@ use anyhow::{Result, ensure};
 use kvorum_core::types::Revision;
 use kvorum_proto::etcdserverpb as pb;
 
+use super::shape::Shape;
 use crate::cluster::Member;
 use crate::pods;
 use crate::traffic::end_of;
 use crate::wait::{OPERATION_TIMEOUT, until};
 
-/// Waits until the member has every Pod, and checks the last one.
-pub(super) async fn wait_for_pods(member: &mut Member, count: usize) -> Result<()> {
+/// Waits until the member has every key, and checks the last one.
+pub(super) async fn wait_for_keys(member: &mut Member, shape: Shape, count: usize) -> Result<()> {
     let all = pb::RangeRequest {
         key: pods::PREFIX.into(),
         range_end: end_of(pods::PREFIX),
         count_only: true,
         ..Default::default()
     };
-    until("all Pods", OPERATION_TIMEOUT, async || {
+    until("all keys", OPERATION_TIMEOUT, async || {
         // A member that has exited ends the wait, and the check below reports it.
         if member.check_running().is_ok() {
             let found = member.client.range(&all).await?.count;
@@ -29,8 +30,8 @@ pub(super) async fn wait_for_pods(member: &mut Member, count: usize) -> Result<(
     member.check_running()?;
     let last =
         member.client.range(&pb::RangeRequest { key: pods::key(count - 1), ..Default::default() }).await?;
-    let is_intact = last.kvs.first().is_some_and(|pod| pod.value == pods::pod(count - 1, 1));
-    ensure!(is_intact, "{} returned a wrong value for the last Pod", member.name);
+    let is_intact = last.kvs.first().is_some_and(|pod| pod.value == shape.final_value_of_last_key(count));
+    ensure!(is_intact, "{} returned a wrong value for the last key", member.name);
     Ok(())
 }
 
