@@ -134,6 +134,7 @@ const BACKUP_LAYERS: &[&str] = &[
     "archive",
     "restore",
     "inspect",
+    "fetch",
     "drill",
     "past",
 ];

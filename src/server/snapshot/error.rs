@@ -18,7 +18,9 @@ pub enum Error {
          it first, and otherwise create one with etcdctl snapshot save"
     )]
     NotASnapshot,
-    #[error("this is a packed backup and not an etcd snapshot; convert it with `kvorumctl backup fetch`")]
+    #[error(
+        "this is a packed backup and not an etcd snapshot; convert it with `kvorumctl backup fetch --snapshot=FILE --output=snapshot.db`"
+    )]
     Packed,
     #[error("snapshot is truncated: it has {found} of at least {expected} bytes; copy or save it again")]
     Truncated { found: u64, expected: u64 },

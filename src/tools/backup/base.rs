@@ -22,7 +22,7 @@ pub(crate) enum Base {
     /// The checksum is what the next pass must still verify.
     File { file: SnapshotFile, name: String, checksum: Checksum },
     /// Each pass downloads it again.
-    Packed { store: Store, manifest: Box<Manifest> },
+    Packed { store: Box<Store>, manifest: Box<Manifest> },
 }
 
 /// One row of etcd's `key` bucket.
@@ -80,7 +80,7 @@ impl Base {
         progress: &Progress,
     ) -> Result<Self> {
         if manifest.packed {
-            return Ok(Self::Packed { store: store.clone(), manifest: manifest.clone().into() });
+            return Ok(Self::Packed { store: store.clone().into(), manifest: manifest.clone().into() });
         }
         let file = SnapshotFile::from_backup(store, manifest, scratch, progress).await?;
         Ok(Self::File { file, name: manifest.info.name.clone(), checksum: Checksum::Ignore })

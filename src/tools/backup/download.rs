@@ -167,7 +167,7 @@ pub(crate) fn copy_failed(name: &str, error: &io::Error) -> TransferError {
     }
     Reason::LocalIoError.error(format!(
         "cannot write the uncompressed copy of {name}: {error}; it needs as much free space as the cluster's data, \
-         by default in $TMPDIR, or else in --scratch-dir"
+         in --scratch-dir or $TMPDIR, or for `backup fetch` beside --output"
     ))
 }
 

@@ -1,28 +1,22 @@
-//! Lists, verifies and downloads backups. None of this needs a cluster or write access.
+//! Lists and verifies backups. Neither needs a cluster or write access.
 
-use std::fs::File;
 use std::path::Path;
 
 use jiff::Timestamp;
-use kvorum_core::transfer::{
-    Accepted, AccessNote, BackupInfo, Doubt, FailureReason as Reason, Gap, HistorySummary, OpenRole, Window,
-};
+use kvorum_core::transfer::{Accepted, AccessNote, BackupInfo, Doubt, Gap, HistorySummary, OpenRole, Window};
 use serde::Serialize;
 
 use crate::catalog::Catalog;
 use crate::catalog::withheld::{Summary, Withheld};
 use crate::error::Result;
 use crate::format::role::Role;
-use crate::format::tenants;
 use crate::history::{Histories, History};
 use crate::legacy::audit;
 use crate::progress::Progress;
-use crate::restore::caveat::SKIPPED_WITHHELD;
 use crate::restore::plan::Plan;
-use crate::restore::withheld::{self, Purpose};
-use crate::restore::{Planned, Preview, Selection, access, preview, served};
+use crate::restore::withheld::Purpose;
+use crate::restore::{Planned, Preview, Selection, preview, served};
 use crate::scanner::check_backup;
-use crate::snapshot_file::write_snapshot;
 use crate::store::Store;
 use crate::succession::Question;
 use crate::{drilled_keys, plaintext, segments};
@@ -325,43 +319,4 @@ async fn verify_ciphertext(
         question: None,
         warnings: vec![warning.to_owned()],
     })
-}
-
-/// Saves the named or newest backup as a plain etcd snapshot. If this fails, `output` stays as it was.
-/// Also returns a warning if the file lacks a part of the backup, or withheld objects were skipped.
-pub async fn fetch(
-    store: &Store,
-    selection: &Selection,
-    accepted: &Accepted,
-    output: &Path,
-    progress: &Progress,
-) -> Result<(BackupInfo, Option<String>)> {
-    let failed = |error| Reason::LocalIoError.error(format!("cannot write {}: {error}", output.display()));
-    // The final rename must not replace a link, a device or a pipe.
-    if output.symlink_metadata().is_ok_and(|metadata| !metadata.is_file()) {
-        return Err(
-            Reason::InvalidArgument.error(format!("--output={}: use a regular file", output.display()))
-        );
-    }
-    let directory = output.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    let mut catalog = audit::load_catalog(store, directory).await?;
-    let plan = served::prepare(store, &mut catalog, selection, Purpose::Fetch).await?;
-    let manifest = &plan.base;
-    let skipped = withheld::find(&catalog, selection, &plan, Purpose::Fetch);
-    let risks = [access::assess_file(&catalog, manifest), withheld::assess(&skipped, &plan)?];
-    accepted.require_all(risks.into_iter().flatten())?;
-    let file = tempfile::Builder::new().suffix(".part").tempfile_in(directory).map_err(failed)?;
-    write_snapshot(store, manifest, file.reopen().map_err(failed)?, progress).await?;
-    file.as_file().sync_all().map_err(failed)?;
-    file.persist(output).map_err(|error| failed(error.error))?;
-    File::open(directory).and_then(|directory| directory.sync_all()).map_err(failed)?;
-    let warning = tenants::are_held(manifest).then(|| {
-        format!(
-            "snapshots hold no tenant limits, so {} lacks those of the backup; to keep them, restore from the store \
-             with `kvorumctl backup restore`",
-            output.display()
-        )
-    });
-    let warnings = (!skipped.is_empty()).then(|| SKIPPED_WITHHELD.to_owned()).into_iter().chain(warning);
-    Ok((manifest.info.clone(), warnings.reduce(|first, next| first + ". Also, " + &next)))
 }

@@ -35,15 +35,17 @@ mod save;
 mod archive;
 mod restore;
 mod inspect;
+mod fetch;
 mod drill;
 pub mod past;
 
 pub use archive::{ArchiveEvent, Archiver, Monitor};
 pub use drill::{DrillOptions, Drilled, Freshness, drill};
 pub use encryption::{Identities, Keys};
+pub use fetch::{fetch, fetch_file};
 pub use format::role::{Declaration, Role};
 pub use history::enter::declare;
-pub use inspect::{ListedBackup, ListedHistory, ListedWindow, Listing, Verification, fetch, list, verify};
+pub use inspect::{ListedBackup, ListedHistory, ListedWindow, Listing, Verification, list, verify};
 pub use member::parse_process_start;
 pub use plaintext::{EncryptionPolicy, require_encryption};
 pub use progress::Progress;

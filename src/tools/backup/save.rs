@@ -354,7 +354,16 @@ impl Save<'_> {
                 && chain.header.timeline.may_equal(&member.timeline)
                 && chain.end_time() > Timestamp::now() - ACTIVE_CHAIN_AGE
         });
-        self.options.format.packs(member) && !has_old_archiver
+        let may_pack = self.options.format.packs(member);
+        if may_pack
+            && has_old_archiver
+            && let Some(warn) = self.options.warn
+        {
+            warn(&["this backup has etcd's format, because the schedule's archive has had that in the last two hours; for \
+                    packed backups, run its archiver with kvorumctl 0.8 and without --format"
+                .to_owned()]);
+        }
+        may_pack && !has_old_archiver
     }
 
     fn new_check(

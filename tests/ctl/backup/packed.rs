@@ -78,8 +78,14 @@ fn etcd_restores_a_fetched_backup_with_the_same_hash() {
         assert_eq!(format_version(&store, "backups/b/manifest.json"), 3);
         assert_eq!(store.ok("verify").await["revision"], revision);
 
-        Store::directory(ctx).ok("fetch --output=fetched.db").await;
+        let result = Store::directory(ctx).ok("fetch --output=fetched.db").await;
         let fetched = fs::read(ctx.dir().join("fetched.db")).unwrap();
+        assert_eq!(result["snapshotBytes"], fetched.len());
+        fs::copy(store.path(&object(&store, "b")), ctx.dir().join("copy")).unwrap();
+        let local = Store { flags: Vec::new(), ..Store::directory(ctx) };
+        assert_eq!(local.ok("fetch --snapshot=copy --output=alone.db").await["revision"], revision);
+        assert!(fs::read(ctx.dir().join("alone.db")).unwrap() == fetched);
+        local.fails("fetch b --snapshot=copy --output=alone.db", Reason::InvalidArgument).await;
         assert!(!fetched.windows(16).any(|bytes| bytes == b"compacted secret"));
         let etcd = prepare(ctx, &etcd());
         let (peer, directory) = (&etcd.peer_url, etcd.data_dir.display());
@@ -150,6 +156,7 @@ fn a_save_keeps_the_format_of_etcd_below_level_5_on_request_and_beside_an_old_ch
         let archiver = store.archive_with("100ms", " --format=etcd");
         let (old_chain, _) = archiver.reach(put(&source, "a", 10).await).await;
         assert!(!is_packed(&store, "beside", "").await);
+        assert!(store.stderr("save --schedule=s").await.contains("has etcd's format"));
         archiver.stop().await;
         let archiver = store.archive("100ms");
         let (new_chain, _) = archiver.reach(put(&source, "b", 10).await).await;

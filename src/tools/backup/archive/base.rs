@@ -89,8 +89,10 @@ impl<'a> Bases<'a> {
         // The first upload shows that the store works and that the cluster continues this chain.
         monitor.wait_for_upload(0, chain.header.start_time).await;
         let (mut has_waited, mut last_listing) = (false, Duration::ZERO);
+        let may_pack = self.archiver.format == Format::Auto && !chain.header.packed;
+        let needs_packed_chain = || may_pack && auth.copied().is_some();
         loop {
-            if auth.copied().is_some() && self.archiver.format == Format::Auto && !chain.header.packed {
+            if needs_packed_chain() {
                 return Ok("the cluster now gives packed backups, which need a new chain".to_owned().into());
             }
             let limits = if auth.copied().is_some() { None } else { self.read_limits(&chain).await };
@@ -117,7 +119,9 @@ impl<'a> Bases<'a> {
                     let idle = idle.max(*flush_interval * FLUSHES_PER_CHECK);
                     let _ = timeout(
                         idle,
-                        auth.wait_for(|current| Some(current) > auth.copied().max(Some(rules))),
+                        auth.wait_for(|current| {
+                            Some(current) > auth.copied().max(Some(rules)) || needs_packed_chain()
+                        }),
                     )
                     .await;
                     continue;

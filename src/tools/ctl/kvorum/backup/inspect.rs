@@ -2,7 +2,7 @@
 
 use kvorum_core::transfer::Risk;
 
-use super::options::{PointOptions, RESTORE_RISKS, RISKS, SELECTION, Scope, backup_name, required};
+use super::options::{PointOptions, RESTORE_RISKS, RISKS, SELECTION, Scope, backup_name, invalid, required};
 use super::output::{self, progress};
 use super::run::{read_store, run};
 use crate::base::command::{Command, online_with};
@@ -16,7 +16,7 @@ pub(super) fn commands() -> [Command; 3] {
         online_with("list --store=<STORE>", "Lists the backups, recoverable windows and histories", list),
         online_with("verify [NAME] --store=<STORE>", "Checks all data that a restore would read", verify),
         online_with(
-            "fetch [NAME] --store=<STORE> --output=<PATH>",
+            "fetch [NAME] <--store=<STORE>|--snapshot=<PATH>> --output=<PATH>",
             "Downloads a backup as an etcd snapshot (default: the newest)",
             fetch,
         ),
@@ -69,6 +69,9 @@ struct FetchOptions {
     /// Same as the argument NAME
     #[arg(long, value_name = "NAME", help_heading = SELECTION)]
     backup: Option<String>,
+    /// File with a backup's object that was copied out of its store, such as NAME.kvb.zst
+    #[arg(long, value_name = "PATH", help_heading = SELECTION)]
+    snapshot: Option<String>,
     #[command(flatten)]
     scope: Scope,
     /// OldAccess: write a snapshot whose users and roles have changed since. WithheldObjects: skip denied or cold
@@ -82,6 +85,15 @@ async fn fetch(session: Session, options: FetchOptions) -> Result<(), Failure> {
         let store = read_store(session)?;
         let selection = options.scope.select(backup_name(session, &options.backup)?)?;
         let path = required("output", &options.output)?;
+        if options.snapshot.is_some() {
+            if selection.backup.is_some() || selection.history.is_some() {
+                return Err(invalid(
+                    "--snapshot names the file to fetch; remove the backup's name and --history",
+                ));
+            }
+            let file = required("snapshot", &options.snapshot)?;
+            return kvorum_backup::fetch_file(file, &store.identities()?, path.as_ref(), &progress()).await;
+        }
         let store = store.config()?.open()?;
         let accepted = accept::read(&options.accept, &[Risk::OldAccess, Risk::WithheldObjects])?;
         let (backup, warning) =

@@ -32,7 +32,7 @@ struct Options {
     point: PointOptions,
     #[arg(long, value_name = "NAMES", value_delimiter = ',', help = RESTORE_RISKS, help_heading = RISKS)]
     accept: Vec<String>,
-    /// Any etcd snapshot, plain, zstd, gzip, zip or age: a path in --store, or else a file
+    /// Any etcd snapshot or packed backup, plain, zstd, gzip, zip or age: a path in --store, or else a file
     #[arg(long, value_name = "PATH", help_heading = SNAPSHOT)]
     snapshot: Option<String>,
     /// Accept a --snapshot without a valid checksum
