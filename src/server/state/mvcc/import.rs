@@ -52,7 +52,9 @@ impl Store {
     fn check_records(&self, records: &[StoredRecord<'_>]) -> Result<(), String> {
         let compacted = self.compacted_revision();
         let mut last = self.read().loaded.last;
-        let mut keys = HashMap::with_capacity(records.len());
+        // Up to the compacted revision, a record need not continue its key's history. That spares a restore its lookups.
+        let has_history = records.iter().any(|record| record.main > compacted);
+        let mut keys = HashMap::with_capacity(if has_history { records.len() } else { 0 });
         for record in records.iter().copied().map(Record::from) {
             let fields = record.check_order(std::mem::replace(&mut last, record.stamp))?;
             if !(1..=IMPORTED_REVISION_MAX).contains(&last.main.0) || fields.version > IMPORTED_REVISION_MAX {
@@ -61,9 +63,14 @@ impl Store {
             if record.tombstone && fields.lease != LeaseId(0) {
                 return Err(record.error("is a tombstone with a lease"));
             }
-            if !record.is_bump_marker(compacted) {
+            if record.is_bump_marker(compacted) {
+                continue;
+            }
+            if has_history {
                 let generation = keys.entry(fields.key).or_insert_with(|| self.read().generation(fields.key));
                 *generation = record.check_history(&fields, *generation, compacted)?;
+            } else {
+                record.check_history(&fields, None, compacted)?;
             }
         }
         Ok(())
