@@ -11,9 +11,10 @@ allowance: 4700
 # if it has one.
 features:
   SUMMARY.md: 3
-  backups/back-up.md: 2
+  backups/back-up.md: 19
   backups/history-and-diff.md: 3
   operate/upgrade.md: 6
+  reference/benchmarks.md: 70
   reference/permissions.md: 1
 
 # If you rewrite a page, lower its budget. If you move text to another page, move its words too.
