@@ -41,7 +41,7 @@ impl Shape {
     /// Follows docs/operate/sizing.md.
     pub(super) fn memory_limit(self, gigabytes: f64) -> u64 {
         let mebibytes_per_gigabyte = if self == Self::Pods { 60.0 } else { 240.0 };
-        ((gigabytes * mebibytes_per_gigabyte) as u64).max(512) << 20
+        ((gigabytes * mebibytes_per_gigabyte) as u64).max(2048) << 20
     }
 
     pub(super) fn describe(self, keys: usize) -> String {
