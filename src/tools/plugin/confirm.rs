@@ -9,7 +9,7 @@ use serde_json::json;
 use crate::appliers::Conflicts;
 use crate::cli::{Target, Wait};
 use crate::output;
-use crate::session::{Progress, Session, require_active, status_of};
+use crate::session::{Progress, Session, require_active, see_status, status_of, target};
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
@@ -27,7 +27,7 @@ pub(crate) async fn run(session: &Session, args: Args) -> Result<()> {
     let name = cluster.name_any();
     let pending = status_of(&cluster)
         .pending_confirmation
-        .with_context(|| format!("{name} has nothing to confirm; see `kubectl kvorum status`"))?;
+        .with_context(|| format!("{name} has nothing to confirm; {}", see_status(&cluster)))?;
     output::note(output::labeled("", &pending.message, output::width()));
     require_active(&cluster)?;
     let patch = json!({ "metadata": { "annotations": { CONFIRM: pending.token } } });
@@ -38,7 +38,8 @@ pub(crate) async fn run(session: &Session, args: Args) -> Result<()> {
         let current = status_of(&session.get(&name).await?).pending_confirmation;
         ensure!(
             current.is_some_and(|current| current.token == pending.token),
-            "the operator has withdrawn this question, so nothing was confirmed; see `kubectl kvorum status`"
+            "the operator has withdrawn this question, so nothing was confirmed; {}",
+            see_status(&cluster)
         );
     }
     let cluster = session.patch(&cluster, patch).await?;
@@ -48,7 +49,10 @@ pub(crate) async fn run(session: &Session, args: Args) -> Result<()> {
 fn progress(cluster: &KvorumCluster, confirmed: &PendingConfirmation) -> Result<Progress> {
     let name = cluster.name_any();
     match status_of(cluster).pending_confirmation {
-        None => Ok(Progress::Done(format!("Confirmed. Follow {name} with `kubectl kvorum status --watch`."))),
+        None => Ok(Progress::Done(format!(
+            "Confirmed. Follow {name} with `kubectl kvorum status {} --watch`.",
+            target(cluster)
+        ))),
         Some(next) if next.token == confirmed.token => {
             ensure!(
                 cluster.annotations().get(CONFIRM) == Some(&confirmed.token),

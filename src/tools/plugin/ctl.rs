@@ -15,7 +15,7 @@ use kvorum_planner::names::CLIENT_PORT;
 
 use crate::cli::Target;
 use crate::forward::Forward;
-use crate::session::{Session, status_of};
+use crate::session::{Session, see_status, status_of};
 use crate::{members, output};
 
 #[derive(clap::Args)]
@@ -102,7 +102,7 @@ pub(crate) fn default_member<'a>(
         )
     };
     let best = status.members.iter().max_by_key(rank);
-    best.with_context(|| format!("{name} has no members yet; see `kubectl kvorum status {name}`"))
+    best.with_context(|| format!("{name} has no members yet; {}", see_status(cluster)))
 }
 
 /// Returns the members, with [`default_member`] first.

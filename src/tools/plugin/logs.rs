@@ -17,7 +17,7 @@ use serde_json::{Map, Value};
 
 use crate::cli::{Target, parse_duration};
 use crate::output::{self, Format, printable};
-use crate::session::{Session, describe, status_of};
+use crate::session::{Session, describe, see_status, status_of};
 
 /// How often `--follow` looks for new and restarted members.
 const RESCAN_INTERVAL: Duration = Duration::from_secs(1);
@@ -75,7 +75,7 @@ pub(crate) async fn run(session: &Session, args: Args) -> Result<()> {
             Err(error) => output::note(format!("{pod}: {}", describe(&error.into()))),
         }
     }
-    ensure!(args.follow || !positions.is_empty(), "no member has a log; see `kubectl kvorum status`");
+    ensure!(args.follow || !positions.is_empty(), "no member has a log; {}", see_status(&cluster));
     lines.sort_by_key(|line| line.time);
     lines.iter().try_for_each(|line| line.print(session))?;
     if args.follow { follow(session, &selector, positions).await } else { Ok(()) }

@@ -14,7 +14,7 @@ use crate::appliers::Conflicts;
 use crate::cli::Wait;
 use crate::ctl::{Access, secret_text};
 use crate::forward::Forward;
-use crate::session::{Progress, Session, activity, is_true, require_active, status_of};
+use crate::session::{Progress, Session, activity, is_true, require_active, see_status, status_of};
 
 #[derive(clap::Args)]
 pub(crate) struct ReplaceArgs {
@@ -65,7 +65,8 @@ fn check_replace(cluster: &KvorumCluster, member: &str) -> Result<()> {
     find(&status, member)?;
     ensure!(
         status.leader.is_some(),
-        "{name} has no leader, so members cannot change; see `kubectl kvorum status`"
+        "{name} has no leader, so members cannot change; {}",
+        see_status(cluster)
     );
     match cluster.annotations().get(REPLACE) {
         Some(other) if other != member && find(&status, other).is_ok() => {
@@ -79,7 +80,10 @@ pub(crate) async fn move_leader(session: &Session, args: MoveLeaderArgs) -> Resu
     let cluster: KvorumCluster = session.get(&args.cluster).await?;
     let status = status_of(&cluster);
     let access = Access::load(session, &cluster).await?;
-    let known = status.leader.as_ref().context("the cluster has no leader; see `kubectl kvorum status`")?;
+    let known = status
+        .leader
+        .as_ref()
+        .with_context(|| format!("the cluster has no leader; {}", see_status(&cluster)))?;
     // The status may be older than the last election.
     let (_forward, client) = connect(session, &status, &access, known).await?;
     let current = MemberId(client.status().await.with_context(|| format!("cannot reach {known}"))?.leader);

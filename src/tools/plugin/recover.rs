@@ -2,7 +2,9 @@
 
 use anyhow::{Result, bail, ensure};
 use kube::ResourceExt;
-use kvorum_api::{ConditionType, KvorumCluster, NewerSource, RecoveryPlan, RecoveryPolicy, RecoveryVerdict};
+use kvorum_api::{
+    ConditionType, KvorumCluster, NewerSource, NextAction, RecoveryPlan, RecoveryPolicy, RecoveryVerdict,
+};
 use kvorum_core::recovery::CHECKSUM_OK;
 use kvorum_planner::names::CONFIRM_RECOVERY;
 use serde_json::json;
@@ -139,8 +141,12 @@ fn progress(cluster: &KvorumCluster, id: &str) -> Result<Progress> {
                 cluster.annotations().get(CONFIRM_RECOVERY).is_none_or(|confirmed| confirmed == id),
                 "the annotation {CONFIRM_RECOVERY} was reverted before plan {id} started; run the command again"
             );
-            // The status still asks for the confirmation.
-            return Ok(Progress::Running(format!("Confirmed; waiting for the operator to start plan {id}")));
+            // The status may still ask for the confirmation.
+            let step = status_of(cluster).next_step.filter(|step| step.action != NextAction::ConfirmRecovery);
+            return Ok(Progress::Running(match step {
+                Some(step) => format!("Confirmed; before plan {id} can start, {}", step.message),
+                None => format!("Confirmed; waiting for the operator to start plan {id}"),
+            }));
         }
     }
     if !is_true(cluster, ConditionType::Ready) {
@@ -173,6 +179,15 @@ mod tests {
         assert!(text.contains("an independent cluster") && !text.contains("lost quorum"), "{text}");
         plan.verdict = RecoveryVerdict::Lossless;
         assert!(explain("db", &plan, false, 200).ends_with("No acknowledged write will be lost."));
+    }
+
+    #[test]
+    fn a_confirmed_plan_that_waits_for_the_user_says_so() {
+        let mut cluster = fixture::without_quorum();
+        let step = "{action: FenceMembers, message: power off node-3, runbook: ''}";
+        cluster.status.as_mut().unwrap().next_step = serde_yaml::from_str(step).unwrap();
+        let expected = Progress::Running("Confirmed; before plan 7f3c09 can start, power off node-3".into());
+        assert_eq!(progress(&cluster, "7f3c09").unwrap(), expected);
     }
 
     #[test]

@@ -11,7 +11,7 @@ use kvorum_core::transfer::Risk;
 
 use crate::appliers::Conflicts;
 use crate::backup::{Create, StoreFlags};
-use crate::session::{Progress, Session, condition, is_true, status_of, user_error};
+use crate::session::{Progress, Session, condition, is_true, status_of, target, user_error};
 use crate::{in_place, output};
 
 #[derive(clap::Args)]
@@ -155,12 +155,15 @@ fn progress(cluster: &KvorumCluster) -> Result<Progress> {
     let (name, status) = (cluster.name_any(), status_of(cluster));
     let message = |kind| condition(cluster, kind).map(|found| found.message.clone()).unwrap_or_default();
     if let Some(pending) = status.pending_confirmation {
-        bail!("{}\nTo continue, run `kubectl kvorum confirm {name}`.", pending.message);
+        bail!("{}\nTo continue, run `kubectl kvorum confirm {}`.", pending.message, target(cluster));
     }
     let restore = status.restore.unwrap_or_default();
     if restore.phase == ImportPhase::Failed {
         let cause = message(ConditionType::DataImported);
-        bail!("{cause}\nThe operator keeps trying. Fix the source or run `kubectl delete kvc {name}`.");
+        bail!(
+            "{cause}\nThe operator keeps trying. Fix the source or run `kubectl delete kvc {}`.",
+            target(cluster)
+        );
     }
     let imported = condition(cluster, ConditionType::DataImported);
     if let Some(kept) = imported.filter(|found| found.reason == kvorum_api::ConditionReason::ExistingDataKept)

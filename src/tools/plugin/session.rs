@@ -160,9 +160,10 @@ impl Session {
             }
             ensure!(
                 started.elapsed() < wait.timeout,
-                "timed out after {:?}; the operation continues: see `kubectl describe {} {name}`",
+                "timed out after {:?}; the operation continues: see `kubectl describe {} {}`",
                 wait.timeout,
-                K::plural(&())
+                K::plural(&()),
+                target(&resource)
             );
             tokio::time::sleep(POLL_INTERVAL).await;
             resource = self.get(&name).await.context("cannot follow the operation")?;
@@ -223,6 +224,16 @@ pub(crate) fn activity(cluster: &KvorumCluster) -> Option<String> {
         None if status.waiting => operation.reason.clone(),
         None => format!("{}; {}", operation.reason, operation.step),
     })
+}
+
+/// Returns the arguments that select `resource` in a command for the user, whose current namespace may be another.
+pub(crate) fn target(resource: &impl ResourceExt) -> String {
+    format!("{} -n {}", resource.name_any(), resource.namespace().unwrap_or_default())
+}
+
+/// Returns the end of a message whose cause the status explains.
+pub(crate) fn see_status(cluster: &KvorumCluster) -> String {
+    format!("see `kubectl kvorum status {}`", target(cluster))
 }
 
 /// Returns the message of a condition that only the user can fix.

@@ -5,7 +5,6 @@
 use std::time::Instant;
 
 use anyhow::{Context, Error, Result, anyhow, ensure};
-use kube::ResourceExt;
 use kvorum_api::{
     ConditionType, ImportPhase, KvorumCluster, MigrationAction, MigrationCheck, MigrationFinding,
     MigrationStep, PromotionResult,
@@ -21,7 +20,7 @@ use serde_json::json;
 use crate::migrate::{Common, forward, run_step, state};
 use crate::output;
 use crate::promote::fence_notice;
-use crate::session::{Session, condition, is_true, status_of};
+use crate::session::{Session, condition, is_true, status_of, target};
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
@@ -64,7 +63,7 @@ pub(crate) fn next_step(cluster: &KvorumCluster) -> Option<NextStep> {
 pub(crate) fn describe_next_step(cluster: &KvorumCluster) -> Option<String> {
     let step = next_step(cluster)
         .filter(|step| !matches!(step, NextStep::WaitForCopy | NextStep::Wait | NextStep::Standby))?;
-    let target = format!("{} -n {}", cluster.name_any(), cluster.namespace().unwrap_or_default());
+    let target = target(cluster);
     let mut text = step.describe(|verb, flags| {
         format!("kubectl kvorum {}{verb} {target} {flags}", if verb == "promote" { "" } else { "migrate " })
     })?;

@@ -16,7 +16,7 @@ use serde::Serialize;
 
 use super::probe::{Operator, Probe};
 use crate::appliers::FIELD_MANAGER;
-use crate::session::{activity, condition, copied_volumes, status_of, user_error};
+use crate::session::{activity, condition, copied_volumes, status_of, target, user_error};
 
 #[derive(Debug, Default, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -218,13 +218,13 @@ impl Summary {
                 BackupPhase::Succeeded if status.suspect.is_some() => "is suspect",
                 _ => return None,
             };
-            Some(((status.completion_time.clone()?, backup.name_any()), problem))
+            Some(((status.completion_time.clone()?, backup.name_any()), problem, target(backup)))
         });
         let scheduled =
             statuses().filter_map(|status| status.last_successful_time.zip(status.last_successful_backup));
         let last = scheduled.chain(succeeded).max();
-        if let Some(((_, name), problem)) = unusable.max().filter(|(ended, _)| Some(ended) > last.as_ref()) {
-            self.warn(&format!("The last backup {problem}; see `kubectl describe kvb {name}`"));
+        if let Some((_, problem, backup)) = unusable.max().filter(|(ended, ..)| Some(ended) > last.as_ref()) {
+            self.warn(&format!("The last backup {problem}; see `kubectl describe kvb {backup}`"));
         }
         for schedule in schedules {
             for problem in schedule_problems(schedule) {
@@ -382,7 +382,7 @@ fn repeats_operation(cluster: &KvorumCluster, condition: &Condition) -> bool {
 
 fn action(cluster: &KvorumCluster) -> Option<String> {
     let status = status_of(cluster);
-    let target = format!("{} -n {}", cluster.name_any(), cluster.namespace().unwrap_or_default());
+    let target = target(cluster);
     match status.next_step.as_ref().map(|step| (step.action, &step.message)) {
         Some((NextAction::ConfirmRecovery, message)) if copied_volumes(cluster).is_none() => {
             return Some(format!(
@@ -574,8 +574,10 @@ mod tests {
         let backup = |name: &str, mut status: Value| {
             (status["phase"], status["backupId"]) = (json!("Succeeded"), json!(name));
             let spec = json!({ "clusterName": "db", "store": {} });
-            serde_json::from_value(json!({ "metadata": { "name": name }, "spec": spec, "status": status }))
-                .unwrap()
+            serde_json::from_value(
+                json!({ "metadata": { "name": name, "namespace": "prod" }, "spec": spec, "status": status }),
+            )
+            .unwrap()
         };
         let at = |hour: u8| format!("2026-03-01T0{hour}:00:00Z");
         let mut summary = Summary::default();
@@ -586,7 +588,10 @@ mod tests {
         ];
         summary.add_backups(&[], &backups);
         assert_eq!(summary.backups.unwrap().last_name.as_deref(), Some("good"));
-        assert_eq!(summary.warnings, ["The last backup is suspect; see `kubectl describe kvb doubted`"]);
+        assert_eq!(
+            summary.warnings,
+            ["The last backup is suspect; see `kubectl describe kvb doubted -n prod`"]
+        );
     }
 
     #[test]
