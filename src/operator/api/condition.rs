@@ -259,8 +259,8 @@ pub enum ConditionReason {
     /// manually](docs/fix/quorum-on-kubernetes.md#by-hand-under-the-operator).
     RecoveryRefused,
     /// The old voters are being stopped until they cannot form a quorum.
-    /// Action: If a Pod is stuck on a dead node, make sure that the node is off, and [delete the
-    /// node](docs/fix/nodes.md#failed-node).
+    /// Action: If a Pod is stuck on a dead node, make sure that the node is off, and [taint or delete
+    /// it](docs/fix/nodes.md#failed-node).
     Fencing,
     /// The cluster is being rebuilt from one member.
     /// Action: Wait. If it lasts, find out [why the source does not

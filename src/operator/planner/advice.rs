@@ -3,6 +3,7 @@
 //! The planner's model has a user who follows each [`NextAction`]. It checks that this leads to a serving cluster, and
 //! that no advice discards data while an intact volume is left.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use kvorum_api::{NextAction, NextStep};
@@ -39,11 +40,10 @@ pub enum Advice {
         members: Vec<String>,
         cause: String,
     },
+    /// `nodes` have the Pods that were deleted, but have not stopped.
     FenceMembers {
         members: Vec<String>,
-    },
-    FenceNode {
-        member: MemberName,
+        nodes: BTreeSet<String>,
     },
     /// `caveat` is what the user must know first.
     ConfirmRecovery {
@@ -100,7 +100,7 @@ impl Advice {
             Self::DisarmCorruptAlarm => NextAction::DisarmAlarm,
             Self::RestoreElection { .. } => NextAction::RestoreElection,
             Self::ReturnMembers { .. } => NextAction::ReturnMembers,
-            Self::FenceMembers { .. } | Self::FenceNode { .. } => NextAction::FenceMembers,
+            Self::FenceMembers { .. } => NextAction::FenceMembers,
             Self::ConfirmRecovery { .. } => NextAction::ConfirmRecovery,
             Self::RecoverManually | Self::FixOrRecoverManually => NextAction::RecoverManually,
             Self::ChooseManagedSource | Self::SaveSource { .. } => NextAction::ChooseSource,
@@ -138,10 +138,15 @@ impl fmt::Display for Advice {
                 "check the members' logs and the network between their peer ports{cause}; if the network or \
                  the disks are slow, raise spec.timing.electionTimeoutMs"),
             Self::ReturnMembers { members, cause } => write!(f, "bring {} back{cause}, or list permanently lost members in spec.recovery.treatAsLost", members.join(", ")),
-            Self::FenceMembers { members } => write!(f, "make sure that {} cannot run again, and delete any remaining Pods", members.join(", ")),
-            Self::FenceNode { member } => write!(f,
-                "Pod {member} has not stopped and may still serve; power off its node, then taint the node with \
-                 node.kubernetes.io/out-of-service or delete it"),
+            Self::FenceMembers { members, nodes } => {
+                write!(f, "make sure that {} cannot run again", members.join(", "))?;
+                if nodes.is_empty() {
+                    return f.write_str(", and delete any remaining Pods");
+                }
+                nodes.iter().try_for_each(|node| write!(f,
+                    "; if node {node} has failed, power it off and run `kubectl taint node {node} \
+                     node.kubernetes.io/out-of-service=nodeshutdown:NoExecute`"))
+            }
             Self::ConfirmRecovery { plan, caveat } => {
                 caveat.iter().try_for_each(|caveat| write!(f, "{caveat}, "))?;
                 write!(f, "annotate the resource with {CONFIRM_RECOVERY}={plan}")

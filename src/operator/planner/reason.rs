@@ -325,6 +325,9 @@ impl fmt::Display for Reason {
                 f.write_str("no leader is elected: applying spec.timing to one member at a time")
             }
             Self::Drift => f.write_str("owned resources are out of date"),
+            Self::QuorumLost { voters: 0, .. } => {
+                f.write_str("quorum lost: no member reports the membership")
+            }
             Self::QuorumLost { healthy, voters } => {
                 write!(
                     f,

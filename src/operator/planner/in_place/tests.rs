@@ -256,7 +256,15 @@ fn new_members_start_only_after_all_old_pods_are_gone() {
     cluster.reconcile();
     cluster.0.now += SignedDuration::from_mins(10);
     assert_eq!([cluster.reconcile(), cluster.reconcile()], [Step::Nothing, Step::Nothing]);
-    assert!(cluster.0.last_status.manual_action.as_ref().unwrap().contains("Pod db-2 has not stopped"));
+    assert!(
+        cluster
+            .0
+            .last_status
+            .manual_action
+            .as_ref()
+            .unwrap()
+            .contains("make sure that db-2 cannot run again")
+    );
 }
 
 #[test]

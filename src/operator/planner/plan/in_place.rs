@@ -59,7 +59,10 @@ fn fence(observed: &Observed, old: Vec<MemberName>) -> Plan {
         since.is_some_and(|since| observed.now.duration_since(since) >= STOP_TIMEOUT)
     };
     let waiting_on = match stopping.iter().find(is_overdue) {
-        Some(name) => Some(Advice::FenceNode { member: name.clone() }.into()),
+        Some(name) => {
+            let nodes = observed.pod(name).and_then(|pod| pod.node.clone()).into_iter().collect();
+            Some(Advice::FenceMembers { members: vec![name.to_string()], nodes }.into())
+        }
         None => (!stopping.is_empty()).then_some(WaitingOn::Stopping { members: stopping }),
     };
     wait(reason, waiting_on, Some(OPERATION), None)

@@ -42,7 +42,9 @@ pub(super) fn fence(
     }
     if unfenced.len() >= quorum(members.voters().count()) {
         let names: Vec<_> = unfenced.iter().map(|voter| voter.display_name.clone()).collect();
-        let advice = Advice::FenceMembers { members: names };
+        let pods = unfenced.iter().filter_map(|voter| observed.pod(voter.name.as_ref()?));
+        let nodes = pods.filter(|pod| pod.state.is_stopping()).filter_map(|pod| pod.node.clone()).collect();
+        let advice = Advice::FenceMembers { members: names, nodes };
         return wait_at(members, RecoveryStage::Fencing, advice.into(), Some(plan));
     }
     let reason = recovery_reason(members, RecoveryStage::Begun { automatic }, Some(plan));

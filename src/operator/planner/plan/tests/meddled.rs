@@ -5,7 +5,7 @@ use kvorum_api::RecoveryVerdict;
 use super::begun::until_plan_starts;
 use super::by_hand::add_unmanaged_member;
 use super::model::World;
-use super::recovery::{confirm, discard_data, lose_volumes, plan_of, settle, voters};
+use super::recovery::{WAITS_FOR_FENCING, confirm, discard_data, lose_volumes, plan_of, settle, voters};
 use super::stories::{assert_story, without_syncs};
 use crate::observed::{PodState, VolumeState};
 use crate::reason::Reason;
@@ -94,10 +94,7 @@ fn a_missing_pvc_does_not_prove_that_its_member_has_stopped() {
     settle(&mut world);
     confirm(&mut world);
     let story = without_syncs(world.settle());
-    assert_story(
-        &story[story.len() - 1..],
-        "waits for manual action: make sure that db-0, db-2 cannot run again, and delete any remaining Pods",
-    );
+    assert_story(&story[story.len() - 1..], WAITS_FOR_FENCING);
     assert!(plan_of(&world).begun.is_none());
     away.iter().for_each(|name| _ = world.pods.remove(name));
     world.settle();

@@ -13,6 +13,12 @@ use crate::observed::{Node, VolumeState};
 use crate::reason::Reason;
 use crate::step::Step;
 
+pub(super) const WAITS_FOR_FENCING: &str = "waits for manual action: make sure that db-0, db-2 cannot run again; \
+    if node node-of-db-0 has failed, power it off and run \
+    `kubectl taint node node-of-db-0 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute`; \
+    if node node-of-db-2 has failed, power it off and run \
+    `kubectl taint node node-of-db-2 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute`";
+
 pub(super) fn lose_volumes(world: &mut World, ordinals: &[u32]) {
     for ordinal in ordinals {
         let lost = world.name(*ordinal);
@@ -297,10 +303,7 @@ fn members_on_deleted_nodes_count_as_lost() {
     confirm(&mut world);
     let story = without_syncs(world.settle());
     assert!(story.iter().any(|line| line.starts_with("stop db-0:")), "{story:?}");
-    assert_story(
-        &story[story.len() - 1..],
-        "waits for manual action: make sure that db-0, db-2 cannot run again, and delete any remaining Pods",
-    );
+    assert_story(&story[story.len() - 1..], WAITS_FOR_FENCING);
     assert!(plan_of(&world).begun.is_none());
     for name in &away {
         world.pods.remove(name);
@@ -462,10 +465,7 @@ fn no_recovery_starts_while_the_old_members_could_form_a_quorum() {
     world.settle();
     world.wait(3600);
     let story = without_syncs(world.settle());
-    assert_story(
-        &story,
-        "waits for manual action: make sure that db-0, db-2 cannot run again, and delete any remaining Pods",
-    );
+    assert_story(&story, WAITS_FOR_FENCING);
     assert_condition(&world, ConditionType::Recovery, ConditionStatus::True, ConditionReason::Fencing);
     assert!(plan_of(&world).begun.is_none());
     // Once one Pod is gone, the other old member cannot form a quorum.

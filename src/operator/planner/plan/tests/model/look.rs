@@ -110,7 +110,7 @@ impl World {
                 client_url: running.then(|| Self::addressing().client_url(name)),
                 ready: running,
                 left_service_at: pod.left_service_at,
-                node: (running || is_placed).then(|| node_of(name)),
+                node: (running || is_placed || pod.state.is_stopping()).then(|| node_of(name)),
             };
             (name.clone(), pod)
         });
