@@ -150,8 +150,14 @@ impl Engine {
         let store = self.state.store();
         let saved = self.latest().map(|latest| latest.file.position);
         let history = (store.import_session(), store.compacted_revision());
-        (!store.is_compacting()).then(|| (history, saved, self.uses_segments(), self.segments.bytes()))
+        let size = coarse_size(self.segments.bytes());
+        (!store.is_compacting()).then(|| (history, saved, self.uses_segments(), size))
     }
+}
+
+/// Rounds to about a thousandth. A search for work visits every chunk, so a large store must not start one for each write.
+fn coarse_size(bytes: u64) -> u64 {
+    bytes.next_multiple_of((bytes / 1024).next_power_of_two())
 }
 
 /// Returns the chunks whose dead heads are worth a rewrite, the cheapest first.
@@ -177,4 +183,18 @@ pub(super) fn take_steps(chunks: &[ChunkUsage], steps: u64, live_bytes_max: u64)
         fits
     };
     chunks.iter().copied().take_while(fits).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::coarse_size;
+
+    #[test]
+    fn the_same_writes_start_fewer_searches_in_a_larger_store() {
+        let searches =
+            |size: u64| BTreeSet::from_iter((1..=1000).map(|n| coarse_size(size + n * 100_000))).len();
+        assert_eq!([0, 1 << 30, 1 << 35].map(searches), [922, 48, 2]);
+    }
 }
