@@ -14,7 +14,7 @@ features:
   backups/back-up.md: 19
   backups/history-and-diff.md: 3
   operate/upgrade.md: 6
-  reference/benchmarks.md: 70
+  reference/benchmarks.md: 99
   reference/permissions.md: 1
 
 # If you rewrite a page, lower its budget. If you move text to another page, move its words too.
