@@ -55,6 +55,8 @@ pub(super) struct Access {
     /// Why still newer rules cannot be read.
     unreadable: Option<String>,
     has_unreadable_object: bool,
+    /// The store withholds a rules object, which it may serve again.
+    has_withheld_object: bool,
     /// Names a newer backup that the store withholds, if its rules are unknown.
     withheld: Option<String>,
     known: Known,
@@ -177,6 +179,7 @@ impl Access {
                 Err(error) if error.reason.is_transient() => return Err(error),
                 Err(error) => {
                     self.has_unreadable_object = true;
+                    self.has_withheld_object |= is_withheld(&error);
                     self.unreadable
                         .get_or_insert(format!("the newest rules cannot be used: {:.300}", error.message));
                     continue;
@@ -225,22 +228,23 @@ impl Access {
         const EFFECT: &str = "so a deleted user or an old password may work again";
         let (name, rules) = self.source(point);
         let version = AuthVersion::of(rules);
-        // Without authentication, no user can let a client in.
+        // Without authentication, no user can let a client in. Users that the store still has are worth a question.
         let is_open = !point.enabled && !rules.enabled && !self.known.is_closed();
-        if is_open || accepted.contains(Risk::OldAccess) {
+        if (is_open && !self.has_withheld_object) || accepted.contains(Risk::OldAccess) {
             return None;
         }
+        let remedy = self.unreadable.as_ref().map(|problem| format!("{problem}. Make that readable"));
         if self.known.has_changed_after(version) {
-            let remedy = match &self.unreadable {
-                Some(problem) => format!("{problem}. Make that readable"),
-                None => "if the source still runs, save a backup of it first".to_owned(),
-            };
+            let remedy = remedy.as_deref().unwrap_or("if the source still runs, save a backup of it first");
             return Some(format!("users, passwords or roles changed after {name}, {EFFECT}; {remedy}"));
         }
         let id = self.known.find_other_successor(version)?;
+        let remedy = remedy.filter(|_| self.has_unreadable_object).unwrap_or_else(|| {
+            format!("restore that history, or run `kvorumctl backup declare {id} --copy` if it is a copy")
+        });
         Some(format!(
             "history {id} continues the restored one, and has other users, passwords or roles than {name}, \
-             {EFFECT}; restore that history, or run `kvorumctl backup declare {id} --copy` if it is a copy"
+             {EFFECT}; {remedy}"
         ))
     }
 
@@ -441,6 +445,30 @@ mod tests {
                 checked.map(|()| access.choose(&rules(point), &accepted).0).map_err(|error| error.answers);
             let expected = expected.map(rules).map_err(|names| vec![format!("--accept={names}")]);
             assert_eq!(result, expected, "{point}, {newer:?}, {last}, {accepted}");
+        }
+    }
+
+    #[test]
+    fn withheld_rules_are_a_question_without_authentication_only_if_they_differ() {
+        let version = |text| AuthVersion::of(&rules(text));
+        let own = |text| Known { own: Some(version(text)), ..Known::default() };
+        let successor = |text| Known { successors: vec![("b".into(), version(text))], ..own("off 1") };
+        for (known, asks) in [
+            (own("off 1"), false),
+            (own("off 2"), true),
+            (successor("off 1"), false),
+            (successor("off 2"), true),
+        ] {
+            let access = Access {
+                unreadable: Some("the store denies it".into()),
+                has_unreadable_object: true,
+                has_withheld_object: true,
+                known,
+                ..Access::default()
+            };
+            let risks = access.risks(&rules("off 1"), &Accepted::default());
+            assert_eq!(risks.len(), usize::from(asks), "{access:?}");
+            assert!(risks.iter().all(|(_, cause)| cause.ends_with("denies it. Make that readable")));
         }
     }
 
