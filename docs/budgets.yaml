@@ -10,12 +10,15 @@ allowance: 4700
 # The words that those features have taken, such as `backups/restore.md: 150`. They add to the page's entry in `pages`,
 # if it has one.
 features:
-  SUMMARY.md: 3
-  backups/back-up.md: 19
+  SUMMARY.md: 11
+  backups/back-up.md: 28
   backups/history-and-diff.md: 3
-  operate/upgrade.md: 6
+  fix/quorum-on-kubernetes.md: 10
+  kubernetes/without-volumes.md: 549
+  operate/upgrade.md: 36
   reference/benchmarks.md: 99
   reference/permissions.md: 1
+  start/on-kubernetes.md: 11
 
 # If you rewrite a page, lower its budget. If you move text to another page, move its words too.
 pages:

@@ -20,7 +20,7 @@ BEFORE_GATE = docs subchart gitops kubeadm oldest arm64 dockerfile \
               migration switch convert tenants backups stores timings counts fleet \
               kube kube-upgrade kube-sequences kube-flux kube-ipv6 kube-policies $(EXPLORATIONS) $(SPLIT_EXPLORATIONS)
 # The modules of src/operator/planner/plan/tests/explore/long.rs.
-EXPLORATIONS       := explore-small explore-five explore-nodes explore-loss-small explore-loss-five
+EXPLORATIONS       := explore-small explore-five explore-nodes explore-loss-small explore-loss-five explore-loss-accepted
 SPLIT_EXPLORATIONS := explore-three explore-five-full explore-loss-automatic explore-loss-confirm
 
 # Each of these names stands for its pieces, which are parts with its inputs. tests/tidy checks that they cover it.

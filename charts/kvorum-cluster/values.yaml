@@ -66,6 +66,8 @@ corruptionCheck:
   intervalSeconds: 14400
 
 storage:
+  # EmptyDir or Memory runs the members without PVCs, and needs recovery.policy: AcceptLoss. Off if empty.
+  medium: ""
   size: 5Gi
   # Defaults to the default StorageClass. Changing it replaces the members one at a time.
   className: ""

@@ -3,6 +3,7 @@
 //! `KVORUM_TEST_SERVER` names another server with etcd's flags. Tests of what only Kvorum does use
 //! [`kvorum_testkit::context::kvorum_test`], and are then skipped.
 
+mod accept_loss;
 mod auth;
 mod births;
 mod bootstrap;

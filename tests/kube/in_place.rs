@@ -11,6 +11,7 @@ use crate::plugin::Plugin;
 use crate::recovery::Lost;
 use crate::restores::block_on;
 use crate::scenes::{STEP, text};
+use crate::without_volumes::wait_for_loss;
 
 const NAME: &str = "orders";
 const KEPT: [(&str, &str); 4] = [
@@ -194,6 +195,35 @@ fn refuse_during_load(fixture: &Fixture, store: &mut ObjectStore) -> Result<()> 
     Ok(())
 }
 
+/// All data is lost twice, with and without PVCs. The cluster comes back from its archive with its users and Secrets.
+pub(crate) fn accepted_loss(bench: &'static Bench) -> Result<()> {
+    for storage in ["{}", "{medium: EmptyDir, size: 512Mi}"] {
+        let fields =
+            format!("storage: {storage}, recovery: {{policy: AcceptLoss, detectionWindowSeconds: 5}}");
+        let (fixture, store) = Fixture::create_with(bench, 1, &fields)?;
+        let Fixture { db, plugin, .. } = &fixture;
+        let kept = fixture.identities()?;
+        plugin.prints("ctl orders -- user add manual:secret", "created")?;
+        for count in 1..=2 {
+            plugin.prints(&format!("ctl orders -- put key {count}"), "OK")?;
+            let written = fixture.ensure_value("key", &count.to_string())?;
+            fixture.wait_archived(written)?;
+            let member = db.uids("pods")?.into_keys().next().unwrap_or_default();
+            let objects = [format!("pvc/{member}"), format!("pod/{member}")];
+            bench.kubectl(&["delete", "--wait=false", "--ignore-not-found", &objects[0], &objects[1]])?;
+            wait_for_loss(db, count, "Backup")?;
+            db.wait_ready(1)?;
+            ensure!(db.get()?["status"]["lastLoss"]["revision"] == written, "another point was restored");
+            ensure!(fixture.ensure_value("key", &count.to_string())? > written, "the revision did not rise");
+        }
+        ensure!(plugin.run("ctl orders -- user list")?.contains("manual"), "a user is gone");
+        ensure!(fixture.identities()? == kept, "a Service or Secret has changed");
+        plugin.prints("status orders", "Accepted a loss")?;
+        fixture.delete(store)?;
+    }
+    Ok(())
+}
+
 struct Fixture {
     db: Cluster,
     schedule: Resource,
@@ -202,11 +232,13 @@ struct Fixture {
 
 impl Fixture {
     fn create(bench: &'static Bench, replicas: usize) -> Result<(Self, ObjectStore)> {
+        Self::create_with(bench, replicas, "recovery: {detectionWindowSeconds: 5}")
+    }
+
+    fn create_with(bench: &'static Bench, replicas: usize, fields: &str) -> Result<(Self, ObjectStore)> {
         let store = block_on(ObjectStore::start())?;
         bench.apply(&store.secret(NAMESPACE).to_string())?;
-        let spec = format!(
-            "{{replicas: {replicas}, tls: {{}}, auth: {{}}, recovery: {{detectionWindowSeconds: 5}}}}"
-        );
+        let spec = format!("{{replicas: {replicas}, tls: {{}}, auth: {{}}, {fields}}}");
         let db = Cluster::create(bench, NAME, &spec)?;
         db.wait_ready(replicas)?;
         let archive = json!({ "flushIntervalSeconds": 1 });

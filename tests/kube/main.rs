@@ -60,6 +60,7 @@ mod tls;
 mod upgrade;
 mod walk_through;
 mod webhook;
+mod without_volumes;
 mod witness;
 mod writers;
 

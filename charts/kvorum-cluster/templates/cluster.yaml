@@ -49,7 +49,7 @@ spec:
   storage:
     size: {{ .Values.storage.size | quote }}
     labels: {{ merge $release (.Values.storage.labels | default dict) | toJson }}
-    {{- range $field, $value := pick .Values.storage "className" "quota" "allowShrink" "annotations" }}
+    {{- range $field, $value := pick .Values.storage "medium" "className" "quota" "allowShrink" "annotations" }}
     {{- if $value }}
     {{- dict $field $value | toYaml | nindent 4 }}
     {{- end }}

@@ -2254,6 +2254,8 @@ spec:
                       rule: '!self.exists(variable, variable.name == ''ETCD_INITIAL_CLUSTER_TOKEN'')'
                     - message: 'spec.pod.env sets KVORUM_HOLD: the operator manages this setting; remove it'
                       rule: '!self.exists(variable, variable.name == ''KVORUM_HOLD'')'
+                    - message: 'spec.pod.env sets KVORUM_MODE_DIR: the operator manages this setting; remove it'
+                      rule: '!self.exists(variable, variable.name == ''KVORUM_MODE_DIR'')'
                     - message: 'spec.pod.env sets KVORUM_RECOVER: the operator manages this setting; remove it'
                       rule: '!self.exists(variable, variable.name == ''KVORUM_RECOVER'')'
                     - message: 'spec.pod.env sets KVORUM_SERVICE_CREDENTIALS_FILE: the operator manages this setting; remove it'
@@ -2304,11 +2306,11 @@ spec:
                     - messageExpression: '''spec.pod.extraArgs contains --force-new-cluster: each member would start its own cluster; remove it and use spec.recovery after quorum loss'''
                       reason: FieldValueInvalid
                       rule: '!self.exists(argument, argument.matches(''^--?force-new-cluster(=|$)''))'
-                    - messageExpression: '''spec.pod.extraArgs contains %s: the operator manages this setting; remove it''.format([self.filter(arg, arg.matches(''^--?(name|data-dir|wal-dir|config-file|listen-client-urls|listen-client-http-urls|listen-peer-urls|listen-metrics-urls|advertise-client-urls|initial-advertise-peer-urls|initial-cluster|initial-cluster-state|initial-cluster-token|kvorum-hold|kvorum-recover|kvorum-service-credentials-file)(=|$)''))[0]])'
+                    - messageExpression: '''spec.pod.extraArgs contains %s: the operator manages this setting; remove it''.format([self.filter(arg, arg.matches(''^--?(name|data-dir|wal-dir|config-file|listen-client-urls|listen-client-http-urls|listen-peer-urls|listen-metrics-urls|advertise-client-urls|initial-advertise-peer-urls|initial-cluster|initial-cluster-state|initial-cluster-token|kvorum-hold|kvorum-mode-dir|kvorum-recover|kvorum-service-credentials-file)(=|$)''))[0]])'
                       optionalOldSelf: true
-                      rule: oldSelf.hasValue() || !self.exists(arg, arg.matches('^--?(name|data-dir|wal-dir|config-file|listen-client-urls|listen-client-http-urls|listen-peer-urls|listen-metrics-urls|advertise-client-urls|initial-advertise-peer-urls|initial-cluster|initial-cluster-state|initial-cluster-token|kvorum-hold|kvorum-recover|kvorum-service-credentials-file)(=|$)'))
-                    - messageExpression: '''spec.pod.extraArgs contains %s: the operator manages this setting; remove it''.format([self.filter(arg, arg.matches(''^--?(name|data-dir|wal-dir|config-file|listen-client-urls|listen-client-http-urls|listen-peer-urls|listen-metrics-urls|advertise-client-urls|initial-advertise-peer-urls|initial-cluster|initial-cluster-state|initial-cluster-token|kvorum-hold|kvorum-recover|kvorum-service-credentials-file)(=|$)'') && !(arg in oldSelf))[0]])'
-                      rule: '!self.exists(arg, arg.matches(''^--?(name|data-dir|wal-dir|config-file|listen-client-urls|listen-client-http-urls|listen-peer-urls|listen-metrics-urls|advertise-client-urls|initial-advertise-peer-urls|initial-cluster|initial-cluster-state|initial-cluster-token|kvorum-hold|kvorum-recover|kvorum-service-credentials-file)(=|$)'') && !(arg in oldSelf))'
+                      rule: oldSelf.hasValue() || !self.exists(arg, arg.matches('^--?(name|data-dir|wal-dir|config-file|listen-client-urls|listen-client-http-urls|listen-peer-urls|listen-metrics-urls|advertise-client-urls|initial-advertise-peer-urls|initial-cluster|initial-cluster-state|initial-cluster-token|kvorum-hold|kvorum-mode-dir|kvorum-recover|kvorum-service-credentials-file)(=|$)'))
+                    - messageExpression: '''spec.pod.extraArgs contains %s: the operator manages this setting; remove it''.format([self.filter(arg, arg.matches(''^--?(name|data-dir|wal-dir|config-file|listen-client-urls|listen-client-http-urls|listen-peer-urls|listen-metrics-urls|advertise-client-urls|initial-advertise-peer-urls|initial-cluster|initial-cluster-state|initial-cluster-token|kvorum-hold|kvorum-mode-dir|kvorum-recover|kvorum-service-credentials-file)(=|$)'') && !(arg in oldSelf))[0]])'
+                      rule: '!self.exists(arg, arg.matches(''^--?(name|data-dir|wal-dir|config-file|listen-client-urls|listen-client-http-urls|listen-peer-urls|listen-metrics-urls|advertise-client-urls|initial-advertise-peer-urls|initial-cluster|initial-cluster-state|initial-cluster-token|kvorum-hold|kvorum-mode-dir|kvorum-recover|kvorum-service-credentials-file)(=|$)'') && !(arg in oldSelf))'
                     - messageExpression: '''spec.pod.extraArgs contains %s: remove it and set spec.tls instead''.format([self.filter(arg, arg.matches(''^--?(cert-file|key-file|trusted-ca-file|client-cert-auth|auto-tls|peer-cert-file|peer-key-file|peer-trusted-ca-file|peer-client-cert-auth|peer-auto-tls)(=|$)''))[0]])'
                       optionalOldSelf: true
                       rule: oldSelf.hasValue() || !self.exists(arg, arg.matches('^--?(cert-file|key-file|trusted-ca-file|client-cert-auth|auto-tls|peer-cert-file|peer-key-file|peer-trusted-ca-file|peer-client-cert-auth|peer-auto-tls)(=|$)'))
@@ -4945,18 +4947,19 @@ spec:
                     type: integer
                   maxAutomaticPerHour:
                     default: 1
-                    description: Maximum number of automatic recoveries in any hour. Further recoveries need approval, as with `Confirm`. Defaults to 1. Changing it does not restart Pods.
+                    description: Maximum number of automatic recoveries in any hour. Further recoveries need approval, as with `Confirm`. `AcceptLoss` has no limit. Defaults to 1. Changing it does not restart Pods.
                     format: int32
                     maximum: 16.0
                     minimum: 0.0
                     type: integer
                   policy:
                     default: Automatic
-                    description: '`Automatic` (default) recovers without approval if no acknowledged write can be lost, and otherwise behaves like `Confirm`. `Confirm` waits until you set the annotation `kvorum.dev/confirm-recovery` to `status.recovery.plan.id`. `Manual` only reports the plan. Changing it does not restart Pods.'
+                    description: '`Automatic` (default) recovers without approval if no acknowledged write can be lost, and otherwise behaves like `Confirm`. `Confirm` waits until you set the annotation `kvorum.dev/confirm-recovery` to `status.recovery.plan.id`. `Manual` only reports the plan. `AcceptLoss` never asks: it continues from the newer of a survivor and the cluster''s backups, or empty if there is neither. Changing it does not restart Pods.'
                     enum:
                     - Automatic
                     - Confirm
                     - Manual
+                    - AcceptLoss
                     type: string
                   restore:
                     description: Replaces all data with a backup, and keeps the name, Services, certificates and declared credentials. Nothing happens until you set `confirm`. This is a full shutdown, not a rolling update.
@@ -5417,7 +5420,7 @@ spec:
                     quarantineHours: 168
                     quarantineMax: 8
                   size: 5Gi
-                description: Persistent storage. Each member has one PVC.
+                description: Storage of the members. By default, each has one PVC.
                 properties:
                   allowShrink:
                     description: Allows a `size` below that of the PVCs. The operator then replaces the members one at a time, if the data takes less than 70% of the new quota. It cannot be combined with `autoGrow`. Defaults to false. Changing it does not restart Pods.
@@ -5467,6 +5470,14 @@ spec:
                       rule: '!self.exists(item, !item.matches(''^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$''))'
                     - messageExpression: '''spec.storage.labels sets %s: the prefix kvorum.dev/ is reserved; use another key''.format([self.filter(item, item.startsWith(''kvorum.dev/''))[0]])'
                       rule: '!self.exists(item, item.startsWith(''kvorum.dev/''))'
+                  medium:
+                    description: 'Keeps each member''s data in its Pod instead of a PVC: `EmptyDir` on the node''s disk, or `Memory`. Needs `recovery.policy: AcceptLoss`, and is ignored while the cluster has a PVC. Unset by default. Changing or removing it replaces the members one at a time, as does every rolling update while it is set.'
+                    enum:
+                    - EmptyDir
+                    - Memory
+                    - null
+                    nullable: true
+                    type: string
                   quota:
                     description: 'Space quota for keys and their history, as a quantity from `1Mi` to half of `size`. The `QuotaPressure` condition warns at 80%, and the cluster rejects puts at 100%. Defaults to a value derived from `size`: 2Gi for 5Gi. A lower quota waits until the data takes less than 70% of it. Changing it triggers a rolling update.'
                     maxLength: 20
@@ -6127,6 +6138,11 @@ spec:
                   dataDisputed:
                     description: Members hold different data, and no majority agrees.
                     type: boolean
+                  establishedUid:
+                    description: The UID of the resource under which members were bootstrapped or had a quorum. An export has another one.
+                    maxLength: 64
+                    nullable: true
+                    type: string
                   hibernated:
                     description: All members have stopped for `spec.hibernate`.
                     type: boolean
@@ -6278,8 +6294,15 @@ spec:
                     description: The restore in progress. `status.restore` shows the transfer of its data.
                     nullable: true
                     properties:
+                      cause:
+                        default: User
+                        description: '`User` for `spec.recovery.restore`, and `Loss` for `spec.recovery.policy: AcceptLoss`.'
+                        enum:
+                        - User
+                        - Loss
+                        type: string
                       confirmation:
-                        description: The confirmation that started it.
+                        description: The confirmation that started it. Empty if the cause is `Loss`.
                         maxLength: 64
                         type: string
                       failure:
@@ -6479,12 +6502,62 @@ spec:
                     - message
                     - result
                     type: object
+                  restored:
+                    description: The point that the last successful restore has loaded.
+                    nullable: true
+                    properties:
+                      history:
+                        description: ID of the history.
+                        maxLength: 64
+                        type: string
+                      revision:
+                        description: The revision.
+                        format: int64
+                        type: integer
+                    required:
+                    - history
+                    - revision
+                    type: object
                 type: object
               kvorumVersion:
                 description: Oldest Kvorum release among the members. Rollback is limited by `featureLevel`, not by this field.
                 maxLength: 64
                 nullable: true
                 type: string
+              lastLoss:
+                description: 'The last loss that `spec.recovery.policy: AcceptLoss` has ended.'
+                nullable: true
+                properties:
+                  count:
+                    description: Number of such losses so far, including this one.
+                    format: int64
+                    type: integer
+                  message:
+                    description: The member or the backup, with the point that was restored.
+                    maxLength: 1024
+                    type: string
+                  revision:
+                    description: Last revision that was kept. Absent after an empty start.
+                    format: int64
+                    nullable: true
+                    type: integer
+                  source:
+                    description: Where its data came from.
+                    enum:
+                    - Survivor
+                    - Backup
+                    - Empty
+                    type: string
+                  time:
+                    description: When the cluster served again.
+                    format: date-time
+                    type: string
+                required:
+                - count
+                - message
+                - source
+                - time
+                type: object
               leader:
                 description: Name of the Raft leader.
                 maxLength: 253
@@ -7418,6 +7491,11 @@ spec:
                         description: Plan ID. Set the annotation `kvorum.dev/confirm-recovery` to it to approve this exact plan.
                         maxLength: 40
                         type: string
+                      revision:
+                        description: Revision of that member, if it reports one.
+                        format: int64
+                        nullable: true
+                        type: integer
                       source:
                         description: Member to rebuild the cluster from.
                         maxLength: 253
@@ -7503,6 +7581,62 @@ spec:
                     format: date-time
                     nullable: true
                     type: string
+                  sources:
+                    description: The backups that `AcceptLoss` has read during this quorum loss.
+                    items:
+                      description: What the operator has read of one schedule's store, or of one KvorumBackup, during a quorum loss.
+                      properties:
+                        bytes:
+                          description: Size of that data, as it counts against the space quota.
+                          format: int64
+                          nullable: true
+                          type: integer
+                        foreign:
+                          description: It is readable, and has only data that is not the lost cluster's latest.
+                          type: boolean
+                        key:
+                          description: Identifies the source and its settings.
+                          maxLength: 64
+                          type: string
+                        point:
+                          description: The cluster's latest data in it.
+                          nullable: true
+                          properties:
+                            history:
+                              description: ID of the history.
+                              maxLength: 64
+                              type: string
+                            revision:
+                              description: The revision.
+                              format: int64
+                              type: integer
+                          required:
+                          - history
+                          - revision
+                          type: object
+                        problem:
+                          description: Why it cannot be restored. Without this and `point`, the store is empty.
+                          maxLength: 1024
+                          nullable: true
+                          type: string
+                        retries:
+                          default: 0
+                          description: How often it has been read again.
+                          format: int32
+                          maximum: 2147483647.0
+                          minimum: -2147483648.0
+                          type: integer
+                        time:
+                          description: When it was read.
+                          format: date-time
+                          type: string
+                      required:
+                      - key
+                      - time
+                      type: object
+                    maxItems: 256
+                    nullable: true
+                    type: array
                 type: object
               replaced:
                 description: Recently replaced members, newest last.
@@ -7888,6 +8022,9 @@ spec:
         - message: 'spec.tenants needs spec.auth, because a tenant is a role: set auth: {}, or remove spec.tenants'
           reason: FieldValueInvalid
           rule: '!has(self.spec.tenants) || has(self.spec.auth)'
+        - message: 'spec.storage.medium needs spec.recovery.policy AcceptLoss, because the data ends with the Pods: set that policy, or remove spec.storage.medium'
+          reason: FieldValueInvalid
+          rule: '!has(self.spec.storage.medium) || self.spec.recovery.policy == ''AcceptLoss'''
         - messageExpression: '''spec.autoCompaction.retention is %s: spec.tenants needs compaction to free history; set a retention, such as 5m in mode Periodic''.format([self.spec.autoCompaction.retention])'
           reason: FieldValueInvalid
           rule: '!has(self.spec.tenants) || (self.spec.autoCompaction.retention != string(self.spec.autoCompaction.retention) ? self.spec.autoCompaction.retention > 0 : self.spec.autoCompaction.retention.matches(''[1-9]''))'

@@ -34,6 +34,20 @@ groups:
             Cluster {{ $labels.namespace }}/{{ $labels.kvorum_cluster }} cannot serve writes, because a majority of
             its voters is unavailable.
 
+      - alert: KvorumLossAccepted
+        expr: |-
+          time() - max by (namespace, kvorum_cluster) (kvorum_cluster_last_loss_timestamp_seconds{kvorum_cluster!=""}) < 3600
+        # Unit: seconds since the cluster has served again.
+        for: 1m
+        labels: {severity: warning}
+        # Action: Read `status.lastLoss`, and [check what your applications have
+        # lost](docs/kubernetes/without-volumes.md#after-a-loss).
+        annotations:
+          summary: A cluster has continued after a loss.
+          description: >-
+            Cluster {{ $labels.namespace }}/{{ $labels.kvorum_cluster }} has ended a loss by itself within the last
+            hour. Acknowledged writes may be lost.
+
       - alert: KvorumQuorumAtRisk
         expr: |-
           max by (namespace, kvorum_cluster) (kvorum_cluster_condition{kvorum_cluster!="", condition="PlacementSafe", status="False"}) == 1

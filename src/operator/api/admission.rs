@@ -28,6 +28,7 @@ pub const RESERVED_FLAGS: &[&str] = &[
     "initial-cluster-state",
     "initial-cluster-token",
     "kvorum-hold",
+    "kvorum-mode-dir",
     "kvorum-recover",
     "kvorum-service-credentials-file",
 ];

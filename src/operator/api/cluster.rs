@@ -62,6 +62,9 @@ pub const NAME_CHARACTERS_MAX: usize = 40;
     validation = Rule::new("!has(self.spec.tenants) || has(self.spec.auth)")
         .message("spec.tenants needs spec.auth, because a tenant is a role: set auth: {}, or remove spec.tenants")
         .reason(Reason::FieldValueInvalid),
+    validation = Rule::new("!has(self.spec.storage.medium) || self.spec.recovery.policy == 'AcceptLoss'")
+        .message("spec.storage.medium needs spec.recovery.policy AcceptLoss, because the data ends with the Pods: set that policy, or remove spec.storage.medium")
+        .reason(Reason::FieldValueInvalid),
     validation = Rule::new(tenants_rule())
         .message(Message::Expression("'spec.autoCompaction.retention is %s: spec.tenants needs compaction to free history; set a retention, such as 5m in mode Periodic'.format([self.spec.autoCompaction.retention])".into()))
         .reason(Reason::FieldValueInvalid),
@@ -118,7 +121,7 @@ pub struct KvorumClusterSpec {
     #[serde(default)]
     pub corruption_check: CorruptionCheck,
 
-    /// Persistent storage. Each member has one PVC.
+    /// Storage of the members. By default, each has one PVC.
     #[serde(default)]
     pub storage: Storage,
 
@@ -311,10 +314,16 @@ pub struct CorruptionCheck {
     pub interval_seconds: i32,
 }
 
-/// Persistent storage of the members.
+/// Storage of the members.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct Storage {
+    /// Keeps each member's data in its Pod instead of a PVC: `EmptyDir` on the node's disk, or `Memory`. Needs
+    /// `recovery.policy: AcceptLoss`, and is ignored while the cluster has a PVC. Unset by default. Changing or
+    /// removing it replaces the members one at a time, as does every rolling update while it is set.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub medium: Option<StorageMedium>,
+
     /// Size of each PVC, as a quantity such as `8Gi`. Defaults to `5Gi`. Must be at least `64Mi` and at least
     /// `status.provisionedSize`, unless `allowShrink` is set.
     /// An increase expands existing PVCs if the StorageClass allows it, and otherwise
@@ -369,6 +378,13 @@ pub struct Storage {
     /// Retention of PVCs that are no longer in use.
     #[serde(default)]
     pub retention: Retention,
+}
+
+/// Where a member without a PVC keeps its data.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StorageMedium {
+    EmptyDir,
+    Memory,
 }
 
 /// Retention of PVCs that are no longer in use.
@@ -459,7 +475,8 @@ pub enum OnDrain {
 pub struct Recovery {
     /// `Automatic` (default) recovers without approval if no acknowledged write can be lost, and otherwise
     /// behaves like `Confirm`. `Confirm` waits until you set the annotation `kvorum.dev/confirm-recovery` to
-    /// `status.recovery.plan.id`. `Manual` only reports the plan. Changing it does not restart Pods.
+    /// `status.recovery.plan.id`. `Manual` only reports the plan. `AcceptLoss` never asks: it continues from the newer
+    /// of a survivor and the cluster's backups, or empty if there is neither. Changing it does not restart Pods.
     #[serde(default)]
     pub policy: RecoveryPolicy,
 
@@ -482,7 +499,7 @@ pub struct Recovery {
     pub source: Option<String>,
 
     /// Maximum number of automatic recoveries in any hour. Further recoveries need approval, as with
-    /// `Confirm`. Defaults to 1. Changing it does not restart Pods.
+    /// `Confirm`. `AcceptLoss` has no limit. Defaults to 1. Changing it does not restart Pods.
     #[serde(default = "default_max_automatic_per_hour")]
     #[schemars(range(min = 0, max = 16))]
     pub max_automatic_per_hour: i32,
@@ -508,6 +525,7 @@ pub enum RecoveryPolicy {
     Automatic,
     Confirm,
     Manual,
+    AcceptLoss,
 }
 
 fn default_replicas() -> i32 {
@@ -613,6 +631,7 @@ impl Default for CorruptionCheck {
 impl Default for Storage {
     fn default() -> Self {
         Self {
+            medium: None,
             size: default_storage_size(),
             class_name: None,
             quota: None,

@@ -12,6 +12,11 @@ pub struct Facts {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub serving: bool,
 
+    /// The UID of the resource under which members were bootstrapped or had a quorum. An export has another one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 64))]
+    pub established_uid: Option<String>,
+
     /// Since when the operator has had nothing to do.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub idle_since: Option<Time>,

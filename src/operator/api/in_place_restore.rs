@@ -98,6 +98,11 @@ pub struct InPlaceRestore {
 }
 
 impl InPlaceRestore {
+    /// Returns whether it has no source. Only the operator requests that, for an empty start.
+    pub fn is_empty(&self) -> bool {
+        self.backup.is_none() && self.schedule.is_none() && self.store.is_none() && self.directory.is_none()
+    }
+
     /// Returns whether both requests name the same source and the same point in it.
     pub fn selects_same_data(&self, other: &Self) -> bool {
         let selection = |request: &Self| Self {
@@ -132,15 +137,23 @@ pub struct InPlaceRestoreStatus {
     /// Ordinal of the first member of the last successful restore. Earlier PVCs hold replaced data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub first_ordinal: Option<i32>,
+
+    /// The point that the last successful restore has loaded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restored: Option<crate::HistoryPoint>,
 }
 
 /// A restore in place that has been confirmed.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct CurrentRestore {
-    /// The confirmation that started it.
+    /// The confirmation that started it. Empty if the cause is `Loss`.
     #[schemars(length(max = 64))]
     pub confirmation: String,
+
+    /// `User` for `spec.recovery.restore`, and `Loss` for `spec.recovery.policy: AcceptLoss`.
+    #[serde(default)]
+    pub cause: RestoreCause,
 
     /// `Verifying` reads the backup while the old members still serve. `Stopping` stops them. `Restoring` loads
     /// new members. `Reverting` deletes the new members after a cancellation.
@@ -184,6 +197,14 @@ pub struct CurrentRestore {
 /// The spec has validated the value, so its schema and rules are not repeated.
 fn any_object(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
     schemars::json_schema!({ "type": "object", "x-kubernetes-preserve-unknown-fields": true })
+}
+
+/// Who has requested a restore in place.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum RestoreCause {
+    #[default]
+    User,
+    Loss,
 }
 
 /// Stage of a restore in place.

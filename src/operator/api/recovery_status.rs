@@ -27,6 +27,11 @@ pub struct RecoveryStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub plan: Option<RecoveryPlan>,
 
+    /// The backups that `AcceptLoss` has read during this quorum loss.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 256))]
+    pub sources: Option<Vec<crate::CheckedSource>>,
+
     /// Log position of the last recovery's source. Later recoveries never start from an earlier position.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_position: Option<LogPosition>,
@@ -113,6 +118,10 @@ pub struct RecoveryPlan {
     /// Member to rebuild the cluster from.
     #[schemars(length(max = 253))]
     pub source: String,
+
+    /// Revision of that member, if it reports one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revision: Option<i64>,
 
     /// `Lossless`: all acknowledged writes survive. `LossPossible`: some may be lost.
     pub verdict: RecoveryVerdict,

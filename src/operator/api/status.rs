@@ -63,6 +63,10 @@ pub struct KvorumClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision_floor: Option<i64>,
 
+    /// The last loss that `spec.recovery.policy: AcceptLoss` has ended.
+    #[serde(default, deserialize_with = "none_if_unknown", skip_serializing_if = "Option::is_none")]
+    pub last_loss: Option<crate::AcceptedLoss>,
+
     /// When `spec.replacement.rebalance` next tries to move a member, after a new Pod found no node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rebalance_retry_time: Option<Time>,

@@ -115,6 +115,7 @@ pub fn environment(spec: &KvorumClusterSpec) -> Vec<EnvVar> {
         (DEFAULT_COMPACTION, has_default_min_retention(spec).then(|| "5m".to_owned())),
         ("kvorum-audit-log", spec.audit_log.then(|| "stdout".to_owned())),
         ("kvorum-strict-peer-urls", has_own_urls.then(|| "true".to_owned())),
+        ("kvorum-memory-limit-bytes", crate::limits::server_memory(spec).map(|bytes| bytes.to_string())),
         ("kvorum-wait-until-added", Some("true".to_owned())),
     ];
     let unset = settings.into_iter().filter(|(flag, value)| value.is_some() && !names(spec, &[flag]));

@@ -45,6 +45,7 @@ impl EffectiveSpec {
         let spec = &KvorumClusterSpec {
             image: old_members::guard(observed).map_or_else(|| observed.spec.image.clone(), |old| old.image),
             timing: timing::staged(observed),
+            hibernate: observed.hibernates(),
             audit_log: crate::feature::is_audit_log_active(observed),
             bootstrap: assessment.bootstrap(),
             tls: assessment.protections().tls().map(Cow::into_owned),

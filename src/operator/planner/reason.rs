@@ -152,6 +152,12 @@ pub enum Reason {
     PreferredZone { zone: String },
     /// All voters run, none leads, and the spec has another timing.
     NoLeaderWithOldTiming,
+    /// The Pod of a member without a PVC was deleted.
+    PodDeleted { member: MemberName },
+    /// A member without a PVC moves, because no drain could evict it.
+    NodeCordoned { member: MemberName, node: String },
+    /// The members that were to import the cluster's data have lost their volumes. New ones take their place.
+    StandbyLost,
 }
 
 /// Why a rolling update is halted.
@@ -195,6 +201,10 @@ pub enum RecoveryStage {
         /// The plan runs without the user's confirmation.
         automatic: bool,
     },
+    /// `AcceptLoss` reads the backups.
+    Verifying,
+    /// `AcceptLoss` begins a restore in place.
+    Restoring,
     /// The source forces a new cluster.
     Rebuilding { plan: String, source: String },
 }
@@ -323,6 +333,11 @@ impl fmt::Display for Reason {
             Self::PreferredZone { zone } => write!(f, "spec.leader.preferredZones prefers zone {zone}"),
             Self::NoLeaderWithOldTiming => {
                 f.write_str("no leader is elected: applying spec.timing to one member at a time")
+            }
+            Self::PodDeleted { member } => write!(f, "the Pod of {member} was deleted, and its data with it"),
+            Self::NodeCordoned { member, node } => write!(f, "moving {member} off the cordoned node {node}"),
+            Self::StandbyLost => {
+                f.write_str("the members were lost before they had their data; bootstrapping again")
             }
             Self::Drift => f.write_str("owned resources are out of date"),
             Self::QuorumLost { voters: 0, .. } => {
@@ -549,6 +564,8 @@ impl fmt::Display for RecoveryStage {
             Self::Planned => f.write_str("the recovery plan needs your confirmation"),
             Self::Manual => f.write_str("spec.recovery.policy is Manual"),
             Self::Refused { detail } => write!(f, "cannot plan a recovery: {detail}"),
+            Self::Verifying => f.write_str("looking for the latest backup"),
+            Self::Restoring => f.write_str("accepting the loss"),
             Self::Fencing => f.write_str("fencing the old members"),
             Self::Begun { .. } => f.write_str("starting the recovery"),
             Self::Rebuilding { plan, source } => {

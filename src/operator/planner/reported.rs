@@ -88,6 +88,9 @@ reasons! {
         /// A restore in place was canceled.
         /// Action: No action is needed.
         RestoreCanceled,
+        /// `AcceptLoss` has ended a loss. The message names the point that the cluster continued from.
+        /// Action: [Check what your applications have lost](docs/kubernetes/without-volumes.md#after-a-loss).
+        LossAccepted,
         /// A restore completed with a warning.
         /// Action: Read `status.restore.warning`, and check that the cluster has the data that you expect.
         RestoreWarning,

@@ -56,6 +56,9 @@ pub enum Step {
     Start(StartOptions),
     /// Deletes the member's Pod gracefully, and keeps its PVC.
     Stop { member: MemberName, basis: Basis },
+    /// Writes the annotations of a member without a PVC, and restarts its server in the same Pod. `hold` and the token in
+    /// the annotations have the same meaning as in [`StartOptions`].
+    Restart { member: MemberName, hold: bool, annotations: Box<VolumeAnnotations> },
     /// Adds the member as a learner.
     AddLearner { member: MemberName, peer_url: String },
     /// Promotes the learner.
@@ -85,7 +88,8 @@ pub enum Basis {
     NotServing,
     /// The cluster has no quorum to lose.
     NoQuorum,
-    /// The user has asked for something that stops all members: hibernation, a restore in place or a new cluster.
+    /// The user has asked for something that stops all members: hibernation, a restore in place or a new cluster. With
+    /// `AcceptLoss`, a loss does.
     Requested,
     /// Its volume is retired or is a copy, so it must not serve.
     WrongVolume,
@@ -182,6 +186,8 @@ pub struct OwnedResources {
     pub leaving: BTreeSet<MemberName>,
     /// The PodDisruptionBudget's `minAvailable`.
     pub min_available: u32,
+    /// The budget also selects learners, because one without a PVC must be protected from the moment of its promotion.
+    pub budgets_learners: bool,
     /// A voter has been down for longer than a restart takes, so the budget allows no eviction for now.
     pub has_voter_down: bool,
     /// The annotations of each PVC.
@@ -212,6 +218,7 @@ impl fmt::Display for Step {
             }
             Self::Start(start_options) => write!(f, "start {}", start_options.member),
             Self::Stop { member, .. } => write!(f, "stop {member}"),
+            Self::Restart { member, .. } => write!(f, "restart {member} in its Pod"),
             Self::AddLearner { member, .. } => write!(f, "add {member} as learner"),
             Self::Promote { member, .. } => write!(f, "promote {member}"),
             Self::MoveLeader { from, to, .. } => write!(f, "transfer leadership from {from} to {to}"),
@@ -255,6 +262,13 @@ impl Plan {
         }
     }
 
+    /// Returns whether nothing is left of the members that are being discarded, so that the status can forget them.
+    pub(crate) fn has_discarded(&self) -> bool {
+        matches!(self.reason, Reason::BeginEmpty { .. } | Reason::StandbyLost)
+            && self.step == Step::Nothing
+            && self.waiting_on.is_none()
+    }
+
     /// Returns whether the plan only syncs owned resources. Adopting volumes does not count.
     pub fn is_sync(&self) -> bool {
         self.reason == Reason::Drift
@@ -284,6 +298,7 @@ impl Step {
             Self::MoveLeader { from, to, .. } => Target::Members(vec![from, to]),
             Self::Hibernate { members, .. } => Target::Members(members.iter().collect()),
             Self::Stop { member, .. }
+            | Self::Restart { member, .. }
             | Self::AddLearner { member, .. }
             | Self::Promote { member, .. }
             | Self::UpdatePeerUrl { member, .. }
@@ -328,7 +343,7 @@ impl Step {
             Self::ServeDiscovery { .. } => EventReason::ServeDiscovery,
             Self::EndDiscovery => EventReason::EndDiscovery,
             Self::Grant { .. } => EventReason::Grant,
-            Self::Start(_) => EventReason::Start,
+            Self::Start(_) | Self::Restart { .. } => EventReason::Start,
             Self::Stop { .. } => EventReason::Stop,
             Self::AddLearner { .. } => EventReason::AddLearner,
             Self::Promote { .. } => EventReason::Promote,

@@ -123,7 +123,7 @@ impl Importer {
             && !is_loading
             && !is_running_step
             && !is_restoring
-            && (!is_migrating || observed.spec.hibernate);
+            && (!is_migrating || observed.hibernates());
         let mut delay = if is_idle { Duration::MAX } else { POLL_INTERVAL };
         if observed.last_status.in_place_restore.clone().unwrap_or_default() != in_place.status
             || observed.store_check() != transfers.stores.status.as_ref()

@@ -409,6 +409,7 @@ impl<P: Platform> Reconciler<P> {
             | Step::EndDiscovery
             | Step::Start(_)
             | Step::Stop { .. }
+            | Step::Restart { .. }
             | Step::ReleaseVolume { .. }
             | Step::Hibernate { .. }
             | Step::Dismantle { .. } => self.platform.perform(step, effective, observed, found).await,

@@ -75,7 +75,7 @@ impl TenantSync {
             return Duration::MAX;
         }
         let (Ok(leader), Some(_)) = (members.leader(observed), &observed.tenants.stored) else {
-            return if observed.spec.hibernate { Duration::MAX } else { RETRY_DELAY };
+            return if observed.hibernates() { Duration::MAX } else { RETRY_DELAY };
         };
         let converge = async {
             let roles = self

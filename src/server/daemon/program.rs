@@ -3,7 +3,8 @@
 //! An `async fn` is compiled in the crate that polls it, so the runtime starts here and not in `src/bin`.
 
 use std::io::Write;
-use std::process::ExitCode;
+use std::os::unix::process::CommandExt;
+use std::process::{Command, ExitCode};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
@@ -67,7 +68,18 @@ async fn run(config: Config) -> ExitCode {
         Err(error) => return refuse(&NotStarted::Invalid(error.to_string())),
     };
     let directories: Vec<_> = std::iter::once(&config.data_dir).chain(&config.wal_dir).cloned().collect();
+    if let Some(mode) = config.mode.clone() {
+        let stop = stop.clone();
+        tokio::spawn(async move {
+            mode.changed().await;
+            tracing::info!("the files in --kvorum-mode-dir have changed; restarting");
+            stop.cancel();
+        });
+    }
+    let may_restart = config.mode.is_some();
     match server::run(config, stop).await {
+        // The signal's task ends in the same poll in which it cancels `stop`.
+        Ok(Ended::Stopped) if may_restart && !stop_signal.is_finished() => restart(),
         Ok(Ended::Stopped) => {
             // As etcd does, so that the parent sees death by that signal; as PID 1 it exits with 0.
             if let Ok(signal) = stop_signal.await
@@ -85,6 +97,19 @@ async fn run(config: Config) -> ExitCode {
             ExitCode::FAILURE
         }
     }
+}
+
+/// Replaces this process, because a kubelet would delay the restart of a container, and count it as a crash.
+fn restart() -> ExitCode {
+    logs::flush();
+    let mut arguments = std::env::args_os();
+    let name = arguments.next().unwrap_or_default();
+    let error = match std::env::current_exe() {
+        Ok(program) => Command::new(program).arg0(name).args(arguments).exec(),
+        Err(error) => error,
+    };
+    tracing::error!(%error, "failed to restart");
+    ExitCode::FAILURE
 }
 
 /// Handles signals as the Go runtime does for etcd. By default, a log rotation script's SIGUSR1 would kill the member.

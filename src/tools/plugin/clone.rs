@@ -64,7 +64,7 @@ impl Cloner<'_> {
             // The operator only reads the Secrets that these name.
             auth: spec.auth.map(|auth| copy!(auth => AuthSpec [root_password_secret_ref, users, roles])),
             network_policy: spec.network_policy.map(|policy| copy!(policy => NetworkPolicySettings [clients, metrics])),
-            storage: copy!(spec.storage => Storage [size, class_name, quota, auto_grow, retention, annotations],
+            storage: copy!(spec.storage => Storage [medium, size, class_name, quota, auto_grow, retention, annotations],
                 labels: self.omit("storage.labels", &spec.storage.labels),
                 allow_shrink: false,
             ),

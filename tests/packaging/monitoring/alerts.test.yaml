@@ -91,6 +91,19 @@ tests:
         exp_samples: [{labels: '{alertname="KvorumClusterDegraded", kvorum_cluster="bad"}', value: 1}]
       - {expr: *firing, eval_time: 9m, exp_samples: []}
 
+  - name: KvorumLossAccepted
+    interval: 1m
+    input_series:
+      - series: kvorum_cluster_last_loss_timestamp_seconds{kvorum_cluster="bad"}
+        values: _x70 4200x80
+      - series: kvorum_cluster_last_loss_timestamp_seconds{kvorum_cluster="good"}
+        values: 0x150
+    promql_expr_test:
+      - expr: &firing count by (alertname, kvorum_cluster) (ALERTS{alertname="KvorumLossAccepted", alertstate="firing"})
+        eval_time: 72m
+        exp_samples: [{labels: '{alertname="KvorumLossAccepted", kvorum_cluster="bad"}', value: 1}]
+      - {expr: *firing, eval_time: 135m, exp_samples: []}
+
   - name: KvorumDataInconsistent
     interval: 1m
     input_series:

@@ -17,6 +17,7 @@
 mod confirmation;
 mod copy;
 mod identity;
+mod medium;
 mod origin;
 pub(crate) mod previous;
 mod protections;

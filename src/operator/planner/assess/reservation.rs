@@ -53,8 +53,9 @@ impl Observed {
         self.volumes().filter(|(name, _)| self.is_reservation(name))
     }
 
-    /// Returns all Pods except those of reservations. Use it to wait for every member.
+    /// Returns all Pods except those of reservations, and those that a restore has set aside. Use it to wait for every
+    /// member.
     pub fn member_pods(&self) -> impl Iterator<Item = (&MemberName, &MemberPod)> {
-        self.pods().filter(|(name, _)| !self.is_reservation(name))
+        self.pods().filter(|(name, _)| !self.is_reservation(name) && !assess(self).is_set_aside(name))
     }
 }

@@ -93,7 +93,9 @@ impl ClusterState {
                 "does not exist in this namespace; check spec.clusterName",
             ));
         };
-        if cluster.spec.hibernate {
+        // Members without PVCs keep running.
+        let mut changes = cluster.status.iter().flat_map(|status| &status.pending_changes);
+        if cluster.spec.hibernate && !changes.any(|change| change.field == "spec.hibernate") {
             return Self::Stopped(cause(
                 CLUSTER_HIBERNATED,
                 "is hibernated; set its spec.hibernate to false",

@@ -1,7 +1,9 @@
 //! The `kvorumctl` command of each job. The platform adds the flags that depend on where the job runs.
 
 use jiff::Timestamp;
-use kvorum_api::{MigrateBootstrap, MigrationAction, RestoreBootstrap, RestoreRole, SourceReference};
+use kvorum_api::{
+    InPlaceRestore, MigrateBootstrap, MigrationAction, RestoreBootstrap, RestoreRole, SourceReference,
+};
 use kvorum_core::transfer::check::Hazard;
 use serde::Deserialize;
 use serde_json::json;
@@ -39,8 +41,11 @@ pub(crate) struct Verification {
 }
 
 #[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub(crate) struct VerifiedBackup {
     pub(crate) history: Option<String>,
+    /// In hexadecimal.
+    pub(crate) cluster_id: Option<String>,
 }
 
 /// Returns the job that loads the data. `imported_from` lists the endpoints that a migration has used so far.
@@ -135,6 +140,7 @@ fn restore_args(observed: &Observed, restore: &RestoreBootstrap) -> Vec<String> 
     // The old members have stopped, so the load must not choose again among the histories.
     let verified = observed.verified_history().filter(|_| !names_data(restore) && restore.backup.is_none());
     let flags = [
+        observed.restore_request().is_some_and(InPlaceRestore::is_empty).then(|| "--empty".to_owned()),
         verified.map(|id| format!("--history={id}")),
         restore.backup_id.as_ref().map(|id| format!("--backup={id}")),
         restore.snapshot.as_ref().map(|path| format!("--snapshot={path}")),

@@ -46,7 +46,7 @@ pub(super) fn stop_cause(observed: &Observed) -> Option<&'static str> {
         (observed.is_restore_withdrawn(), "the restore was canceled"),
         (is_replaced, "a restore in place replaces the cluster"),
         (observed.is_discarding(), "the volumes make way for a new cluster"),
-        (observed.spec.hibernate, "spec.hibernate is set"),
+        (observed.hibernates(), "spec.hibernate is set"),
     ];
     causes.into_iter().find_map(|(applies, cause)| applies.then_some(cause))
 }

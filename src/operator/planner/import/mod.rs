@@ -95,8 +95,14 @@ impl Observed {
         let has_stores =
             self.ignored_restore().is_some() || self.schedules.as_ref().is_ok_and(|all| !all.is_empty());
         self.store_check().is_some()
+            || self.is_checking_sources()
             || self.recorded_restore().is_pending
             || (has_stores && stores::purpose(self).is_some())
+    }
+
+    /// Returns whether `AcceptLoss` reads the backups, or has left a job.
+    fn is_checking_sources(&self) -> bool {
+        self.memory().recovery.is_some_and(|recovery| recovery.sources.is_some())
     }
 
     /// Returns `spec.bootstrap.restore` while it has no effect.
@@ -159,7 +165,10 @@ pub fn job_kinds(observed: &Observed) -> Vec<JobKind> {
         JobKind::Restore => restores,
         JobKind::Follow | JobKind::Promote | JobKind::Forward => migrates,
         JobKind::Survey => restores || migrates,
-        JobKind::Verify => in_place.is_some_and(|status| status.current.is_some() || status.last.is_some()),
+        JobKind::Verify => {
+            observed.is_checking_sources()
+                || in_place.is_some_and(|status| status.current.is_some() || status.last.is_some())
+        }
     };
     JobKind::all().filter(exists).collect()
 }

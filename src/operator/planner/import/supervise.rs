@@ -128,7 +128,8 @@ pub(super) fn describe_source(bootstrap: &Bootstrap) -> String {
         store.url.or(restore.directory),
         bootstrap.migrate.as_ref().map(|migrate| migrate.endpoints.join(",")),
     ];
-    bounded(parts.into_iter().flatten().collect::<Vec<_>>().join(" in "))
+    let source = parts.into_iter().flatten().collect::<Vec<_>>().join(" in ");
+    if source.is_empty() { "an empty store".to_owned() } else { bounded(source) }
 }
 
 fn record_endpoints(observed: &Observed, decision: &mut Decision) {

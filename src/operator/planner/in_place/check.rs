@@ -27,11 +27,7 @@ pub(super) fn blocker(observed: &Observed) -> Option<String> {
             assess(observed).is_paused() || crate::auth::is_omitted(observed),
             "the spec omits a section that protects the data; set or disable it, as status.nextStep says",
         ),
-        (observed.spec.hibernate, "spec.hibernate is true; set it to false"),
-        (
-            observed.memory().cluster_id.is_none(),
-            "the cluster is not bootstrapped; use spec.bootstrap.restore",
-        ),
+        (observed.hibernates(), "spec.hibernate is true; set it to false"),
         (
             observed.is_forwarding(),
             "the cluster forwards to the source in spec.bootstrap.migrate; stop that first",
@@ -101,7 +97,21 @@ pub(super) fn exceeds_quota(
     verified: &Verification,
     admission: &Admission,
 ) -> Option<String> {
-    let Some(needed) = verified.store_bytes else {
+    exceeds(observed, verified.store_bytes, admission.quota_bytes)
+}
+
+/// Like [`exceeds_quota`], without asking the platform. The volumes may have grown beyond their declared size.
+pub(super) fn exceeds_own_quota(observed: &Observed, needed: Option<i64>) -> Option<String> {
+    let reported = observed.memory().storage.and_then(|storage| storage.quota_bytes.try_into().ok());
+    exceeds(
+        observed,
+        needed,
+        observed.declared_storage.map(|storage| storage.default_quota_bytes).max(reported),
+    )
+}
+
+fn exceeds(observed: &Observed, needed: Option<i64>, default_quota: Option<u64>) -> Option<String> {
+    let Some(needed) = needed else {
         return Some(
             "the verification reported no size, so the data may not fit the space quota; update spec.image"
                 .to_owned(),
@@ -111,7 +121,7 @@ pub(super) fn exceeds_quota(
     let declared = observed.grown_spec().storage.quota.as_deref().and_then(bytes).map(|quota| quota as i64);
     let quota = match names(&observed.spec, &["quota-backend-bytes"]) {
         true => reported,
-        false => declared.or(admission.quota_bytes.and_then(|quota| quota.try_into().ok())).or(reported),
+        false => declared.or(default_quota.and_then(|quota| quota.try_into().ok())).or(reported),
     };
     let quota = quota.filter(|quota| needed > *quota)?;
     Some(format!(

@@ -13,9 +13,12 @@
 //! The operator withdraws the request by itself, and records why in `failure`, in two cases: the old members had a quorum
 //! and the new ones do not bootstrap in time, or the load finds a risk that arose after the verification.
 //!
-//! A phase is published before the operator acts on it. The confirmation is a token from `job::confirm`.
+//! A phase is published before the operator acts on it. The confirmation is a token from `job::confirm`. With `AcceptLoss`,
+//! the operator also makes requests of its own; see [`loss`].
 
+mod backups;
 mod check;
+mod loss;
 mod source;
 #[cfg(test)]
 mod tests;
@@ -23,12 +26,14 @@ mod tests;
 use jiff::SignedDuration;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kvorum_api::{
-    ConditionReason, CurrentRestore, ImportPhase, InPlacePhase, InPlaceRestore, InPlaceRestoreStatus,
-    InPlaceResult, LastRestore, ReplacedCluster,
+    AcceptedLoss, CheckedSource, ConditionReason, CurrentRestore, HistoryPoint, ImportPhase, InPlacePhase,
+    InPlaceRestore, InPlaceRestoreStatus, InPlaceResult, LastRestore, ReplacedCluster, RestoreCause,
 };
 use serde_json::json;
 
+pub(crate) use self::backups::{Finding, finding};
 use self::check::blocker;
+pub(crate) use self::loss::accepted;
 pub use self::source::job_source;
 use crate::assess::{Origin, assess};
 use crate::condition::bounded;
@@ -53,26 +58,37 @@ pub const LOWERING_WARNING: &str =
 pub struct Decision {
     pub status: InPlaceRestoreStatus,
     pub actions: Vec<Action>,
+    /// `status.recovery.sources`.
+    pub sources: Option<Vec<CheckedSource>>,
+    /// The loss that a restore has ended just now.
+    pub loss: Option<AcceptedLoss>,
 }
 
 pub fn decide(observed: &Observed) -> Decision {
     let mut decision = Decision {
         status: observed.memory().in_place_restore.cloned().unwrap_or_default(),
-        actions: Vec::new(),
+        sources: loss::remaining_sources(observed),
+        ..Decision::default()
     };
+    let mut loss_key = None;
     match observed.current_restore() {
         _ if observed.deleting => {}
-        None => handle_request(observed, &mut decision.status),
+        None => {
+            handle_request(observed, &mut decision.status);
+            if decision.status.current.is_none() {
+                loss_key = loss::advance(observed, &mut decision);
+            }
+        }
         Some(current) => match advance(observed, current, &mut decision.actions) {
             Next::Continue(next) => decision.status.current = Some(next),
-            Next::End(result, message) => {
-                end(observed, &mut decision.status, &current.confirmation, result, &message)
-            }
+            Next::End(result, message) => conclude(observed, &mut decision, current, result, &message),
         },
     }
     // A job stays only while the status that is about to be published waits for it.
-    let key = decision.status.current.as_ref().filter(|current| current.phase == InPlacePhase::Verifying);
-    let request = Request::new("", Some(key.map_or("", |current| &current.confirmation)));
+    let verifying =
+        decision.status.current.as_ref().filter(|current| current.phase == InPlacePhase::Verifying);
+    let key = verifying.map(|current| current.confirmation.as_str()).or(loss_key.as_deref());
+    let request = Request::new("", Some(key.unwrap_or_default()));
     if CONFIRMED.supervise(observed.job(JobKind::Verify), request, observed.now).run == Run::Outdated {
         decision.actions.push(Action::Remove(JobKind::Verify));
     }
@@ -107,11 +123,14 @@ fn handle_request(observed: &Observed, status: &mut InPlaceRestoreStatus) {
     let Some(confirmation) = offer.take(&mut status.confirmation) else {
         return offer.renew(&mut status.confirmation);
     };
-    if let Some(cause) = blocker(observed) {
+    let is_new = observed.memory().cluster_id.is_none();
+    let unformed = is_new.then(|| "the cluster is not bootstrapped; use spec.bootstrap.restore".to_owned());
+    if let Some(cause) = blocker(observed).or(unformed) {
         return end(observed, status, &confirmation, InPlaceResult::Refused, &cause);
     }
     status.current = Some(CurrentRestore {
         confirmation,
+        cause: RestoreCause::User,
         phase: InPlacePhase::Verifying,
         start_time: Time(observed.now),
         verified_revision: None,
@@ -145,7 +164,10 @@ fn advance(observed: &Observed, current: &CurrentRestore, actions: &mut Vec<Acti
         verified_history: observed.verified_history().map(str::to_owned),
         ..current.clone()
     };
-    let is_confirmed = request.is_some_and(|request| is_for(&current.confirmation, request));
+    let is_confirmed = request
+        .is_some_and(|request| current.cause == RestoreCause::Loss || is_for(&current.confirmation, request));
+    // A member that the user has given up may have returned.
+    let is_confirmed = is_confirmed && (current.cause == RestoreCause::User || observed.list().is_none());
     let canceled = || Next::End(InPlaceResult::Canceled, "the cluster keeps its old data".to_owned());
     let is_late = current.revert_time.as_ref().is_some_and(|time| observed.now >= time.0);
     match current.phase {
@@ -155,7 +177,10 @@ fn advance(observed: &Observed, current: &CurrentRestore, actions: &mut Vec<Acti
         InPlacePhase::Stopping if let Some(cause) = crate::plan::unproven_settings(observed) => {
             Next::End(InPlaceResult::Refused, cause)
         }
-        InPlacePhase::Stopping if !observed.has_pods() && has_no_jobs(observed) => {
+        InPlacePhase::Stopping
+            if observed.pods().all(|(name, _)| crate::plan::is_held(observed, name))
+                && has_no_jobs(observed) =>
+        {
             Next::Continue(CurrentRestore {
                 phase: InPlacePhase::Restoring,
                 replaced: Some(replaced_cluster(observed)),
@@ -170,7 +195,10 @@ fn advance(observed: &Observed, current: &CurrentRestore, actions: &mut Vec<Acti
         InPlacePhase::Restoring if request.is_none() && has_never_served(observed) => {
             Next::Continue(CurrentRestore { phase: InPlacePhase::Reverting, ..current })
         }
-        InPlacePhase::Restoring if let Some(cause) = check::late_question(observed) => {
+        InPlacePhase::Restoring
+            if let Some(cause) =
+                check::late_question(observed).or_else(|| loss::repeated_failure(observed, &current)) =>
+        {
             Next::Continue(CurrentRestore { failure: Some(bounded(cause)), ..current })
         }
         InPlacePhase::Restoring if observed.list().is_some() => {
@@ -183,7 +211,8 @@ fn advance(observed: &Observed, current: &CurrentRestore, actions: &mut Vec<Acti
             Next::Continue(CurrentRestore { phase: InPlacePhase::Reverting, failure, ..current })
         }
         InPlacePhase::Reverting
-            if !observed.has_pods() && assess(observed).volumes().all(|found| !found.role.is_active()) =>
+            if observed.pods().all(|(name, _)| assess(observed).is_set_aside(name))
+                && assess(observed).volumes().all(|found| !found.role.is_active()) =>
         {
             current.failure.map_or_else(canceled, |cause| Next::End(InPlaceResult::Refused, cause))
         }
@@ -284,6 +313,31 @@ fn replaced_cluster(observed: &Observed) -> ReplacedCluster {
     }
 }
 
+fn conclude(
+    observed: &Observed,
+    decision: &mut Decision,
+    current: &CurrentRestore,
+    result: InPlaceResult,
+    message: &str,
+) {
+    let status = &mut decision.status;
+    status.current = None;
+    if let Some(replaced) = current.replaced.as_ref().filter(|_| result == InPlaceResult::Succeeded) {
+        let import = observed.memory().restore;
+        let history = import.and_then(|import| import.history.clone()).or(current.verified_history.clone());
+        let point = history.zip(import.and_then(|import| import.revision));
+        status.first_ordinal = Some(replaced.next_ordinal);
+        status.restored = point.map(|(history, revision)| HistoryPoint { history, revision });
+    }
+    match (current.cause, result) {
+        (RestoreCause::User, _) => end(observed, status, &current.confirmation, result, message),
+        (RestoreCause::Loss, InPlaceResult::Succeeded) => {
+            decision.loss = Some(loss::describe(observed, current, message))
+        }
+        (RestoreCause::Loss, InPlaceResult::Refused | InPlaceResult::Canceled) => {}
+    }
+}
+
 fn end(
     observed: &Observed,
     status: &mut InPlaceRestoreStatus,
@@ -291,10 +345,6 @@ fn end(
     result: InPlaceResult,
     message: &str,
 ) {
-    let replaced = status.current.take().and_then(|current| current.replaced);
-    if let Some(replaced) = replaced.filter(|_| result == InPlaceResult::Succeeded) {
-        status.first_ordinal = Some(replaced.next_ordinal);
-    }
     status.last = Some(LastRestore {
         confirmation: confirmation.to_owned(),
         result,

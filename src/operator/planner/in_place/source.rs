@@ -2,6 +2,7 @@
 
 use kvorum_api::{Bootstrap, RestoreBootstrap};
 
+use super::backups::request_to_verify;
 use crate::assess::{Origin, assess};
 use crate::import::{JobKind, JobRequest};
 use crate::observed::Observed;
@@ -10,7 +11,9 @@ use crate::observed::Observed;
 pub fn job_source(observed: &Observed, request: &JobRequest) -> (Bootstrap, &'static str) {
     let written = &observed.spec.bootstrap;
     let in_place = || {
-        let restore = Origin::InPlace(observed.restore_request()).restore().map(|source| source.into_owned());
+        let unconfirmed = observed.current_restore().is_none().then(|| request_to_verify(observed)).flatten();
+        let request = observed.restore_request().or(unconfirmed.as_ref());
+        let restore = Origin::InPlace(request).restore().map(|source| source.into_owned());
         let bootstrap =
             Bootstrap { restore, transfer_pod: written.transfer_pod.clone(), ..Bootstrap::default() };
         (bootstrap, "spec.recovery.restore")

@@ -27,7 +27,8 @@ use self::running::{Reading, Source, allowed, has_effect, readings};
 pub(crate) use self::running::{has_values_on_disk, reported_memory, used};
 pub(crate) use self::setting::{FIELDS, Kind};
 use self::setting::{QUOTA_FIELD, Setting};
-pub use self::volume::derived_quota;
+pub(crate) use self::volume::server_memory;
+pub use self::volume::{derived_quota, ephemeral_bytes};
 use crate::observed::Observed;
 
 const REVERT_AT_PERCENT: u64 = threshold::FULL;

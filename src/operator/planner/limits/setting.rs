@@ -7,6 +7,7 @@ use kvorum_core::number;
 use kvorum_core::space::DEFAULT_QUOTA_BYTES;
 
 use super::fit::quantity;
+use super::volume::files_in_memory;
 use crate::overrides::{Split, split_arguments, split_variables};
 use crate::validate::formats::quantity as parse_quantity;
 
@@ -59,7 +60,8 @@ impl Kind {
             };
             // Kubernetes takes a limit of zero for none.
             let bytes = parse_quantity(&text).filter(|bytes| *bytes > 0.0)? as u64;
-            Some(Setting { field, text: Some(text), bytes })
+            let files = if self == Self::Memory { files_in_memory(spec) } else { 0 };
+            Some(Setting { field, text: Some(text), bytes: bytes - files })
         })
     }
 
@@ -101,6 +103,7 @@ impl Kind {
             }
             Some(_) if self == Self::Quota => spec.storage.quota = bytes.map(quantity),
             Some(_) => {
+                let bytes = bytes.map(|bytes| bytes.saturating_add(files_in_memory(spec)));
                 let memory = Memory { limit: bytes.map(quantity).map(Quantity), ..Memory::of(spec) };
                 spec.pod.resources = Some(memory.into_resources_of(spec));
             }

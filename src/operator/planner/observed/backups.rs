@@ -11,6 +11,10 @@ pub enum Backups {
     None,
     /// Contains why they cannot be listed.
     Unreadable(String),
+    /// This KvorumBackup may have data, but none is known to have the cluster's.
+    Other {
+        name: String,
+    },
     Newest(RestorePoint),
 }
 
@@ -40,4 +44,6 @@ pub struct Schedule {
     pub acknowledged: Vec<String>,
     /// No status shows the end of its data, for example because the resources were restored without one.
     pub is_unreported: bool,
+    /// Its status or a KvorumBackup shows that it has stored something.
+    pub has_reported: bool,
 }

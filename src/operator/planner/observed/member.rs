@@ -52,6 +52,11 @@ impl Member {
         self.volume.as_ref()?.annotations.as_ref()
     }
 
+    /// Returns whether its data ends with its Pod.
+    pub(crate) fn is_ephemeral(&self) -> bool {
+        self.volume.as_ref().is_some_and(|volume| volume.is_ephemeral)
+    }
+
     pub(crate) fn is_stopping(&self) -> bool {
         self.pod.as_ref().is_some_and(|pod| pod.state.is_stopping())
     }

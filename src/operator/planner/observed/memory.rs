@@ -13,10 +13,10 @@ use std::borrow::Cow;
 
 use jiff::Timestamp;
 use kvorum_api::{
-    AuthStatus, AutoGrowStatus, DefaultTls, DisabledProtection, Facts, Founding, ImportStatus,
-    InPlaceRestoreStatus, KvorumClusterStatus, LeaderMove, MemberRole, MemberStatus, MemoryStatus,
-    MigrationStatus, Operation, OperationKind, PendingConfirmation, RecoveryStatus, Replaced,
-    SpentConfirmation, StorageStatus, TimingStatus,
+    AcceptedLoss, AuthStatus, AutoGrowStatus, DefaultTls, DisabledProtection, Facts, Founding, HistoryPoint,
+    ImportPhase, ImportStatus, InPlaceRestoreStatus, InPlaceResult, KvorumClusterStatus, LeaderMove,
+    MemberRole, MemberStatus, MemoryStatus, MigrationStatus, Operation, OperationKind, PendingConfirmation,
+    RecoveryStatus, Replaced, SpentConfirmation, StorageStatus, TimingStatus,
 };
 
 use super::{Observed, upgrade};
@@ -77,6 +77,7 @@ pub struct Memory<'a> {
     pub in_place_restore: Option<&'a InPlaceRestoreStatus>,
     pub migration: Option<&'a MigrationStatus>,
     pub revision_floor: Option<i64>,
+    pub last_loss: Option<&'a AcceptedLoss>,
 }
 
 impl<'a> Memory<'a> {
@@ -113,7 +114,25 @@ impl<'a> Memory<'a> {
             in_place_restore: status.in_place_restore.as_ref(),
             migration: status.migration.as_ref(),
             revision_floor: status.revision_floor,
+            last_loss: status.last_loss.as_ref(),
         }
+    }
+
+    /// Returns a time at which `revision_floor` was current: the end of the last restore in place or loss.
+    pub fn floor_time(self) -> Option<Timestamp> {
+        let last = self.in_place_restore.and_then(|status| status.last.as_ref());
+        let restored =
+            last.filter(|last| last.result == InPlaceResult::Succeeded).map(|last| last.completion_time.0);
+        restored.max(self.last_loss.map(|loss| loss.time.0))
+    }
+
+    /// Returns the point in the backups that the cluster was restored to.
+    pub fn restored_point(self) -> Option<HistoryPoint> {
+        if let Some(in_place) = self.in_place_restore.filter(|status| status.first_ordinal.is_some()) {
+            return in_place.restored.clone();
+        }
+        let import = self.restore.filter(|import| import.phase == ImportPhase::Completed)?;
+        Some(HistoryPoint { history: import.history.clone()?, revision: import.revision? })
     }
 
     /// Returns the last step's operation if it is of this kind.

@@ -31,7 +31,7 @@ use std::time::Duration;
 use jiff::SignedDuration;
 use kvorum_api::{
     CurrentRestore, InPlacePhase, InPlaceRestore, KvorumClusterSpec, KvorumClusterStatus, OperationKind,
-    PrefixUsage,
+    PrefixUsage, RecoveryPolicy, RestoreCause,
 };
 use kvorum_core::read_time::read_time;
 use kvorum_core::types::MemberId;
@@ -115,6 +115,10 @@ pub struct Observed {
     pub backups: Backups,
     /// The cluster's schedules by name, while it has no quorum or no data yet. An error says what failed.
     pub schedules: Result<Vec<Schedule>, String>,
+    /// `backups` and `schedules` were read after the status had recorded the loss of the quorum, or of all initial members.
+    pub has_read_backups: bool,
+    /// Why the newest backups could not be decrypted. It is read only with `AcceptLoss`, as are then `schedules`.
+    pub missing_key: Option<String>,
     /// The sizes that the platform derives from the stored `spec.storage`. `None` if it has no PVCs.
     pub declared_storage: Option<DeclaredStorage>,
     /// The sizes of the PVCs in use. They are zero on a platform without PVCs.
@@ -197,6 +201,8 @@ impl Observed {
             topology: Default::default(),
             backups: Default::default(),
             schedules: Ok(Vec::new()),
+            has_read_backups: true,
+            missing_key: None,
             largest_prefixes: Default::default(),
             tenants: Default::default(),
             declared_storage: None,
@@ -291,6 +297,12 @@ impl Observed {
         if current.phase == InPlacePhase::Reverting || current.failure.is_some() {
             return None;
         }
+        if current.cause == RestoreCause::Loss {
+            return current
+                .request
+                .as_ref()
+                .filter(|_| self.spec.recovery.policy == RecoveryPolicy::AcceptLoss);
+        }
         let request = self.spec.recovery.restore.as_ref()?;
         if *request.confirm.as_ref()? == current.confirmation {
             Some(request)
@@ -332,7 +344,7 @@ impl Observed {
     /// Returns whether the cluster is being created or woken, and all its Pods are younger than `age`.
     pub(crate) fn is_starting_within(&self, age: SignedDuration) -> bool {
         matches!(self.memory().open_operation, Some(OperationKind::Form | OperationKind::Wake))
-            && self.pods().all(|(_, pod)| pod.created.is_some() && !pod.is_older(self.now, age))
+            && self.member_pods().all(|(_, pod)| pod.created.is_some() && !pod.is_older(self.now, age))
     }
 
     /// Returns whether a ResourceQuota has rejected the member's last start. The API server has no reason code for it.

@@ -14,6 +14,7 @@ pub(super) fn facts_of(status: &KvorumClusterStatus) -> Facts {
     };
     Facts {
         serving: conditions.if_true(ConditionType::Available).is_some(),
+        established_uid: None,
         idle_since: since(ConditionType::Ready),
         hibernated: status.phase == Some(Phase::Hibernated),
         update_halted: status.phase == Some(Phase::Halted),

@@ -10,10 +10,12 @@ use serde::{Deserialize, Serialize};
 use super::RestoreRecord;
 use crate::settings::TlsMode;
 
-/// A PVC, or a data directory on the local platform.
+/// A PVC, an `emptyDir`, or a data directory on the local platform.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Volume {
     pub state: VolumeState,
+    /// It is part of the member's Pod, which has its annotations. Once that Pod stops, there is no volume.
+    pub is_ephemeral: bool,
     /// The operator's annotations, if it has any.
     pub annotations: Option<VolumeAnnotations>,
     /// The only node that can mount it. `None` if it can move between nodes, or if nodes were not read.
@@ -97,6 +99,7 @@ impl Volume {
     pub fn usable(annotations: Option<VolumeAnnotations>) -> Self {
         Self {
             state: VolumeState::Usable,
+            is_ephemeral: false,
             annotations,
             node: None,
             smaller: None,
@@ -122,7 +125,7 @@ impl Volume {
 }
 
 /// The operator's annotations on a PVC. They identify the volume even if the resource and its status are lost.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct VolumeAnnotations {
     /// The UID of the resource that created or adopted the volume.

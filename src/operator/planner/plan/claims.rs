@@ -47,7 +47,9 @@ pub(super) fn discard_outdated(
     let volume = observed.volume(member).filter(|volume| is_unbound(volume))?;
     // An admission webhook may have changed the request, so a new PVC gets time to bind.
     let is_new = observed.pod(member).is_some_and(|pod| health::is_new(observed, pod));
-    let discards = volume.is_terminating() || (!is_new && is_outdated(effective, volume.claim.as_ref()?));
+    let discards = volume.is_terminating()
+        || effective.spec.storage.medium.is_some()
+        || (!is_new && is_outdated(effective, volume.claim.as_ref()?));
     let reason = Reason::UnboundClaim { member: member.clone() };
     discards.then(|| discard(observed, member, Basis::NotServing, reason, operation))?
 }

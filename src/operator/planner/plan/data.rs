@@ -34,7 +34,7 @@ pub(super) fn check_volumes(observed: &Observed) -> Option<Plan> {
     }
     // Without a backup, the recovery reports the loss.
     let may_restore = purpose(observed) == Some(Purpose::EmptyVolumes)
-        && !observed.spec.hibernate
+        && !observed.hibernates()
         && matches!(clearance(observed), Some(Clearance::Reading | Clearance::Restore));
     may_restore.then(|| wait_for_stores(Reason::EmptyVolumes))
 }

@@ -1,6 +1,7 @@
 //! Discards a cluster, so that a new one can bootstrap. Its volumes are retired and quarantined, and never deleted at once.
 //!
-//! `recover` starts this once the user has confirmed the loss of all volumes. `data` starts it for volumes that do not
+//! `recover` starts this once the user has confirmed the loss of all volumes, or if `AcceptLoss` finds that they were
+//! those of a standby. `data` starts it for volumes that do not
 //! have the data that the spec asks for.
 
 use std::collections::BTreeMap;
@@ -24,7 +25,11 @@ pub(super) fn plan(observed: &Observed, is_lost: bool) -> Option<Plan> {
     {
         return Some(ask(Hold { scope: Scope::Cluster, ..hold }));
     }
-    let reason = Reason::BeginEmpty { cluster: observed.cluster_id()?, is_lost };
+    let cluster = observed.cluster_id()?;
+    let reason = match is_lost && !observed.is_data_loss_confirmed() {
+        true => Reason::StandbyLost,
+        false => Reason::BeginEmpty { cluster, is_lost },
+    };
     let operation = OperationKind::Recover;
     let mut volume_annotations = BTreeMap::new();
     for found in assess(observed).volumes().filter(|found| found.role.is_active()) {
@@ -40,7 +45,9 @@ pub(super) fn plan(observed: &Observed, is_lost: bool) -> Option<Plan> {
     if !volume_annotations.is_empty() {
         return Some(act(Step::Annotate { volume_annotations }, reason, operation, None));
     }
-    let running = observed.names_of(|member| member.pod.is_some() && !member.is_stopping());
+    let mut running = observed.names_of(|member| member.pod.is_some() && !member.is_stopping());
+    // A restore in place may still return to the members that it has set aside.
+    running.retain(|name| observed.current_restore().is_none() || !assess(observed).is_set_aside(name));
     if !running.is_empty() {
         return Some(act(
             Step::Hibernate { members: running, basis: Basis::Requested },

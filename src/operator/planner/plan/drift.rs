@@ -31,6 +31,7 @@ pub(super) fn plan(effective: &EffectiveSpec, observed: &Observed, drifted: &[St
 pub fn owned_resources(effective: &EffectiveSpec, observed: &Observed) -> OwnedResources {
     let voters = voters(effective, observed);
     let membership = Membership::of(observed);
+    let budgets_learners = observed.has_ephemeral_members();
     OwnedResources {
         finalizer: effective.retention.on_delete == RetentionPolicy::Delete,
         names: needs_dns(effective, observed, voters.len()),
@@ -38,7 +39,9 @@ pub fn owned_resources(effective: &EffectiveSpec, observed: &Observed) -> OwnedR
             .as_ref()
             .map(|membership| membership::leaving_voters(effective, membership))
             .unwrap_or_default(),
-        min_available: min_available(voters.len(), effective.replicas, membership.as_ref()),
+        min_available: min_available(voters.len(), effective.replicas, membership.as_ref())
+            .max(if budgets_learners { min_without_volumes(voters.len(), membership.as_ref()) } else { 0 }),
+        budgets_learners,
         has_voter_down: membership.as_ref().is_some_and(|membership| {
             membership
                 .managed_voters()
@@ -69,6 +72,13 @@ fn min_available(managed: usize, replicas: usize, membership: Option<&Membership
     let quorum = safety::quorum((managed + unmanaged).max(replicas));
     let minimum = quorum.saturating_sub(unmanaged_serving).max(managed.saturating_sub(1));
     u32::try_from(minimum).unwrap_or(u32::MAX)
+}
+
+/// Returns the lowest `minAvailable` if an eviction destroys a member's data. It allows one eviction among three or
+/// more voters, and none among fewer. A learner counts, because it may be promoted before the budget is updated.
+fn min_without_volumes(voters: usize, membership: Option<&Membership<'_>>) -> u32 {
+    let members = membership.map_or(voters, |membership| membership.members.len());
+    u32::try_from(members - usize::from(voters >= 3)).unwrap_or(u32::MAX)
 }
 
 /// Returns the voters in the member list, or else those in the last status, or else the initial members.

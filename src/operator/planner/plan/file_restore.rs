@@ -19,7 +19,7 @@ pub(super) fn guard(observed: &Observed, plan: Plan) -> Plan {
     let may_proceed = match &plan.step {
         Step::Apply { .. } => true,
         // Members stop only if the user has asked for hibernation.
-        Step::Hibernate { .. } => observed.spec.hibernate,
+        Step::Hibernate { .. } => observed.hibernates(),
         _ => {
             is_for_other
                 && (observed.list().is_some()

@@ -74,7 +74,8 @@ pub(super) fn restart_too_old(effective: &EffectiveSpec, observed: &Observed) ->
         .map(|name| (name, "its release cannot run beside that of the other members".to_owned()));
     by_data.chain(by_level).chain(by_peers).find_map(|(name, detail)| {
         let is_outdated = observed.pod(name)?.settings != effective.settings;
-        let keeps_volume = observed.volume(name).is_some_and(|volume| !volume.is_terminating());
+        let keeps_volume = observed.volume(name).is_some_and(|volume| !volume.is_terminating())
+            && !super::ephemeral::stop_loses_data(observed, name);
         let reason = Reason::PodOutdated { member: name.clone(), detail };
         let stop = || {
             act(

@@ -26,8 +26,9 @@ pub(crate) struct Kept<'a> {
 /// Returns the quarantined volumes, the oldest first. They include those of a cluster that this resource has discarded.
 pub(crate) fn kept<'a>(retention: &Retention, observed: &'a Observed) -> Vec<Kept<'a>> {
     let period = SignedDuration::from_hours(retention.quarantine_hours.into());
-    let retired =
-        assess(observed).volumes().filter(|found| found.role.is_retired() && !found.volume.is_terminating());
+    let retired = assess(observed).volumes().filter(|found| {
+        found.role.is_retired() && !found.volume.is_terminating() && !found.volume.is_ephemeral
+    });
     let kept = retired.filter_map(|found| {
         let annotations = found.annotations()?;
         if !found.is_own && annotations.cluster_id != observed.cluster_id() {

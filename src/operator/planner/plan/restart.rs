@@ -9,7 +9,7 @@ use super::action::{act, wait};
 use super::health::{self, Health};
 use super::membership::{self, Change, Turn};
 use super::start_options::{join, resume};
-use super::{claims, safety};
+use super::{claims, ephemeral, safety};
 use crate::assess::assess;
 use crate::effective::EffectiveSpec;
 use crate::names::MemberName;
@@ -50,7 +50,9 @@ fn prioritize(
 
 /// Deletes the learner's Pod, so that the voter can use its share of the ResourceQuota.
 fn free_quota(observed: &Observed, learner: &MemberName, voter: MemberName) -> Option<Plan> {
-    observed.pod(learner).filter(|pod| !pod.state.is_stopping())?;
+    observed
+        .pod(learner)
+        .filter(|pod| !pod.state.is_stopping() && !ephemeral::stop_loses_data(observed, learner))?;
     let reason = Reason::VoterNeedsQuota { learner: learner.clone(), voter };
     Some(act(
         Step::Stop { member: learner.clone(), basis: Basis::NotVoter },
@@ -85,7 +87,7 @@ pub(super) fn without_list(effective: &EffectiveSpec, observed: &Observed) -> Pl
     }
     let plans = members.iter().filter_map(|(name, _, annotations)| {
         let start_options = || resume(effective, observed, name, annotations);
-        recreate(effective, name, observed.pod(name), start_options)
+        recreate(effective, observed, name, start_options)
             .or_else(|| stop_if_hung(effective, observed, name, annotations.voters.len()))
     });
     // The annotations can predate a promotion, so a member that reports itself as a voter is one.
@@ -127,7 +129,9 @@ fn stop_if_hung(
         let is_updating = pod.state != PodState::Running || pod.settings == effective.settings;
         other != name && is_updating && observed.member(other).running().is_none()
     });
-    let can_return = observed.volume(name).is_none_or(|volume| observed.closed_node_of(volume).is_none());
+    let can_return = observed
+        .volume(name)
+        .is_none_or(|volume| !volume.is_ephemeral && observed.closed_node_of(volume).is_none());
     let should_stop =
         voters <= 2 && is_running && is_silent && !is_other_restarting && can_return && !fields.is_empty();
     let reason = Reason::SettingsDiffer { member: name.clone(), fields };
@@ -201,19 +205,16 @@ pub(super) fn with_list(
         // A member in inspect-only mode does not vote, so it is safe to stop.
         if member.pod.is_some_and(|pod| pod.is_inspect_only && !pod.state.is_stopping()) {
             let reason = Reason::EndInspection { member: name.clone() };
-            return Some(act(
-                Step::Stop { member: name.clone(), basis: Basis::NotServing },
-                reason,
-                OperationKind::Restore,
-                Some(name),
-            ));
+            let stop = Step::Stop { member: name.clone(), basis: Basis::NotServing };
+            let step = ephemeral::restart(observed, name, false).unwrap_or(stop);
+            return Some(act(step, reason, OperationKind::Restore, Some(name)));
         }
         if let Some(Turn::Successor(plan)) =
             new_member.map(|new| membership::next_turn(observed, new, member))
         {
             return plan;
         }
-        recreate(effective, name, member.pod, || join(effective, membership, member))
+        recreate(effective, observed, name, || join(effective, membership, member))
     });
     prioritize(observed, plans, membership.learners().next().map(|learner| &learner.name))
 }
@@ -221,10 +222,11 @@ pub(super) fn with_list(
 /// Creates a missing or terminated Pod. Deletes a Pod that does not run and has outdated settings.
 fn recreate(
     effective: &EffectiveSpec,
+    observed: &Observed,
     name: &MemberName,
-    pod: Option<&MemberPod>,
     start_options: impl Fn() -> StartOptions,
 ) -> Option<Plan> {
+    let pod = observed.pod(name);
     if pod.is_some_and(|pod| pod.file_restore.is_some()) {
         return None;
     }
@@ -241,7 +243,7 @@ fn recreate(
     };
     // The member does not run, so it is safe to stop, and the new settings may fix it.
     let reason = Reason::PodOutdated { member: name.clone(), detail };
-    (pod.settings != effective.settings).then(|| {
+    (pod.settings != effective.settings && !ephemeral::stop_loses_data(observed, name)).then(|| {
         act(
             Step::Stop { member: name.clone(), basis: Basis::NotServing },
             reason,

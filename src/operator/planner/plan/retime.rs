@@ -97,7 +97,9 @@ fn start(effective: &EffectiveSpec, observed: &Observed, name: &MemberName) -> O
 /// Returns the annotations of the member's volume, if a new Pod could mount it.
 fn restartable<'a>(observed: &'a Observed, name: &MemberName) -> Option<&'a VolumeAnnotations> {
     let volume = observed.volume(name)?;
-    let is_usable =
-        !volume.is_terminating() && !observed.is_gone(volume) && observed.closed_node_of(volume).is_none();
+    let is_usable = !volume.is_terminating()
+        && !volume.is_ephemeral
+        && !observed.is_gone(volume)
+        && observed.closed_node_of(volume).is_none();
     if is_usable && assess(observed).is_in_use(name) { volume.annotations.as_ref() } else { None }
 }

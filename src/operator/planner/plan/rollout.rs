@@ -69,13 +69,14 @@ pub(super) fn wait_for_cordoned_node(effective: &EffectiveSpec, membership: &Mem
     Some(wait(reason, Some(waiting_on), Some(OperationKind::Roll), Some(name)))
 }
 
-/// Returns the members whose Pods run with outdated settings.
+/// Returns the members whose Pods run with outdated settings. `membership` replaces those without a PVC.
 fn outdated_members<'r, 'o>(
     effective: &'r EffectiveSpec,
     membership: &'r Membership<'o>,
 ) -> impl Iterator<Item = &'r ListedMember<'o>> {
-    let is_outdated =
-        |member: &&ListedMember<'o>| member.running() && !member.outdated(&effective.settings).is_empty();
+    let is_outdated = |member: &&ListedMember<'o>| {
+        member.running() && !member.record.is_ephemeral() && !member.outdated(&effective.settings).is_empty()
+    };
     membership.members.iter().filter(is_outdated)
 }
 

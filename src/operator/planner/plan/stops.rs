@@ -1,9 +1,12 @@
 //! The gate for every step that stops a member. The rule that plans the step states a [`Basis`], and this module checks it
 //! against the observation. So a mistake in one rule makes the operator wait, instead of costing the quorum or the data.
+//!
+//! Whatever the basis, only a request for other data deletes the Pod of a voter that has no PVC.
 
 use kvorum_api::NextAction;
 
 use super::action::wait;
+use super::ephemeral::stop_loses_data;
 use super::safety::{self, quorum};
 use crate::advice::Advice;
 use crate::assess::assess;
@@ -39,6 +42,12 @@ fn objection(
 ) -> Option<WaitingOn> {
     let listed = membership.and_then(|membership| membership.member(name));
     let reported = listed.map_or(observed.member(name).running(), |listed| listed.status);
+    if !matches!(basis, Basis::Requested | Basis::WrongVolume) && stop_loses_data(observed, name) {
+        let message = format!(
+            "{name} has no PVC, so its data ends with its Pod; delete that Pod if you do not need the data"
+        );
+        return Some(Advice::Reported { action: NextAction::FixPod, message }.into());
+    }
     let holds = match basis {
         Basis::Spare => match membership.zip(listed) {
             Some((membership, listed)) => return safety::against_stopping(membership, listed),
@@ -53,10 +62,11 @@ fn objection(
         }
         Basis::NoQuorum => membership.is_none(),
         Basis::Requested => {
-            observed.spec.hibernate
+            observed.hibernates()
                 || observed.current_restore().is_some()
                 || observed.is_discarding()
                 || observed.is_data_loss_confirmed()
+                || (observed.accepts_loss() && membership.is_none())
         }
         Basis::WrongVolume => assess(observed).has_stray_pod(name) || observed.foreign_origin(name).is_some(),
         Basis::WithoutTls => return against_losing_data(observed, name),

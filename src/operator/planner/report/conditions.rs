@@ -139,7 +139,7 @@ pub(super) fn unseen(before: &KvorumClusterStatus, now: Timestamp, message: &str
 /// Returns whether the members are stopped or stopping for hibernation.
 fn is_hibernated(observed: &Observed, outcome: Outcome<'_>) -> bool {
     let stops = outcome.plan().is_some_and(|plan| plan.reason == Reason::Hibernated);
-    stops || observed.spec.hibernate && !observed.has_pods()
+    stops || observed.hibernates() && !observed.has_pods()
 }
 
 fn condition(
@@ -415,13 +415,15 @@ fn recovery(observed: &Observed, membership: Option<&Membership<'_>>, outcome: O
             RecoveryStage::Planned => ConditionReason::AwaitingConfirmation,
             RecoveryStage::Manual => ConditionReason::ManualOnly,
             RecoveryStage::Refused { .. } => ConditionReason::RecoveryRefused,
+            RecoveryStage::Verifying => ConditionReason::VerifyingBackup,
+            RecoveryStage::Restoring => ConditionReason::RestoringInPlace,
             RecoveryStage::Fencing => ConditionReason::Fencing,
             RecoveryStage::Begun { .. } | RecoveryStage::Rebuilding { .. } => ConditionReason::Rebuilding,
         }),
         (Reason::Held(hold), _) if hold.scope == Scope::Recovery => {
             underway(ConditionReason::AwaitingConfirmation)
         }
-        (Reason::BeginEmpty { .. }, _) => underway(ConditionReason::Rebuilding),
+        (Reason::BeginEmpty { .. } | Reason::StandbyLost, _) => underway(ConditionReason::Rebuilding),
         (Reason::QuorumLost { .. }, None) => underway(ConditionReason::Reviving),
         (_, Some(_)) if last.is_some_and(|last| last.whole_at.is_none()) => {
             Verdict::new(ConditionStatus::True, ConditionReason::Regrowing, plan.reason.to_string())

@@ -26,7 +26,7 @@ pub(super) fn diagnose(
     degraded: Verdict,
 ) -> Verdict {
     let Outcome::Planned { plan, failed, .. } = outcome else { return degraded };
-    if observed.deleting || observed.spec.hibernate {
+    if observed.deleting || observed.hibernates() {
         return degraded;
     }
     let is_degraded = degraded.is_true();

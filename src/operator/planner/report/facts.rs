@@ -9,6 +9,7 @@ use super::{diagnosis, tls};
 use crate::observed::Observed;
 use crate::observed::membership::Membership;
 use crate::reason::Reason;
+use crate::step::Step;
 use crate::{old_members, tenants};
 
 pub(super) fn facts(observed: &Observed, membership: Option<&Membership<'_>>, outcome: Outcome<'_>) -> Facts {
@@ -19,6 +20,12 @@ pub(super) fn facts(observed: &Observed, membership: Option<&Membership<'_>>, ou
     let old_members = old_members::guard(observed).map(|old| old.names).unwrap_or_default();
     Facts {
         serving: observed.serves_clients(),
+        established_uid: match membership.is_some()
+            || plan.is_some_and(|plan| matches!(plan.step, Step::Grant { .. }))
+        {
+            true => Some(observed.cluster.uid.clone()),
+            false => last.established_uid.clone(),
+        },
         idle_since: since(
             matches!(reason, Some(Reason::AsSpecified | Reason::PreferredZone { .. })),
             &last.idle_since,

@@ -6,11 +6,12 @@ use kvorum_api::{
     ConditionReason, ConditionType, InPlacePhase, InPlaceRestoreStatus, InPlaceResult, KvorumClusterStatus,
     PendingChange, Phase, RecoveryStatus,
 };
+use kvorum_core::recovery::BUMP;
 
 use crate::condition::{Event, Verdict};
 use crate::in_place::LOWERING_WARNING;
 use crate::observed::Observed;
-use crate::reason::Reason;
+use crate::reason::{Reason, RecoveryStage};
 use crate::reported::EventReason;
 use crate::step::Plan;
 
@@ -93,9 +94,20 @@ pub(super) fn pending(observed: &Observed, restore: &InPlaceRestoreStatus) -> Op
     })
 }
 
-pub(super) fn revision_floor(observed: &Observed) -> Option<i64> {
+/// Also counts the revisions that members are about to get, because they may serve and be lost between two reconciles.
+pub(super) fn revision_floor(observed: &Observed, plan: Option<&Plan>) -> Option<i64> {
     let positions = observed.members.values().filter_map(|member| member.position()?.revision);
-    let highest = observed.running().map(|(_, member)| member.revision).chain(positions).max();
+    let unseen = plan.and_then(|plan| match &plan.reason {
+        Reason::Recover { stage: RecoveryStage::Begun { .. }, plan: Some(plan), .. } => {
+            plan.source.position.revision?.checked_add_unsigned(plan.bump)
+        }
+        // A restore may have promoted them a billion revisions above the floor.
+        Reason::StandbyLost if plan.has_discarded() && observed.cluster_id().is_some() => {
+            observed.last_status.revision_floor.unwrap_or_default().checked_add_unsigned(2 * BUMP)
+        }
+        _ => None,
+    });
+    let highest = observed.running().map(|(_, member)| member.revision).chain(positions).chain(unseen).max();
     let floor = highest.map(|revision| revision - revision % REVISION_FLOOR_STEP).filter(|floor| *floor > 0);
     floor.max(observed.last_status.revision_floor)
 }

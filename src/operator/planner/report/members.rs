@@ -78,6 +78,10 @@ fn member(
     };
     let volume = volume_health::of_member(observed.member(name), before);
     let shows_node = status.is_some() || before.is_some_and(|before| before.node.is_some());
+    let has_claim = match observed.volume(name) {
+        Some(volume) => !volume.is_ephemeral,
+        None => is_started && assess(observed).medium().is_none(),
+    };
     MemberStatus {
         vote_pending: match membership {
             Some(_) => member.is_some_and(|member| member.listed.is_vote_pending() && !member.healthy()),
@@ -97,17 +101,17 @@ fn member(
         node: pod.filter(|pod| shows_node && !pod.state.is_starting()).and_then(|pod| pod.node.clone()),
         unreachable_since: match membership.zip(member) {
             // The members are stopped on purpose.
-            _ if observed.spec.hibernate => None,
+            _ if observed.hibernates() => None,
             Some((membership, member)) => unreachable_since(membership, member).map(Time),
             // The timer survives an election, and the removal of its member. A longer loss of the quorum resets it.
             None if may_be_electing(observed) => before.and_then(|before| before.unreachable_since.clone()),
             None => None,
         },
-        unhealthy_since: match status.is_some_and(|status| status.healthy) || observed.spec.hibernate {
+        unhealthy_since: match status.is_some_and(|status| status.healthy) || observed.hibernates() {
             true => None,
             false => before.and_then(|before| before.unhealthy_since.clone()).or(Some(Time(observed.now))),
         },
-        claim: (is_started || observed.volume(name).is_some()).then(|| text.clone()),
+        claim: has_claim.then(|| text.clone()),
         name: text,
     }
 }
@@ -323,6 +327,9 @@ pub(super) fn pending_changes(effective: &EffectiveSpec, observed: &Observed) ->
     }
     if let Some((point, why)) = crate::import::point::describe_edit(observed) {
         changes.entry((crate::import::point::FIELD, format!("{point:?}"), Some(why))).or_default();
+    }
+    for (field, value, why) in super::loss::blocked_fields(observed) {
+        changes.entry((field, value, Some(why))).or_default();
     }
     let on_drain = effective.spec.replacement.on_drain;
     if on_drain != OnDrain::default()

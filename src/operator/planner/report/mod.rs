@@ -13,6 +13,7 @@ mod history;
 mod hold;
 mod import;
 mod in_place;
+mod loss;
 mod members;
 mod memory;
 mod network;
@@ -112,6 +113,7 @@ impl Report {
             .filter(|new| self.event.iter().chain(&warnings).all(|event| event.reason != new.reason));
         warnings.extend(skipped);
         warnings.extend(in_place::result_event(previous, &self.status));
+        warnings.extend(loss::event(previous, &self.status));
         warnings.extend(volume_health::events(previous, &self.status));
         warnings.extend(protections::events(previous, &self.status));
         warnings.extend(recovery::spent_event(previous, &self.status));
@@ -182,7 +184,7 @@ pub fn report_with_transfers(observed: &Observed, outcome: Outcome<'_>, transfer
         .iter()
         .any(|condition| (condition.kind, condition.status) == (ConditionType::Ready, ConditionStatus::True));
     // The status must forget a discarded cluster before its successor can bootstrap.
-    let discarded = outcome.plan().is_some_and(is_discarded);
+    let discarded = outcome.plan().is_some_and(Plan::has_discarded);
     let status = KvorumClusterStatus {
         observed_generation: observed.generation,
         phase: hold
@@ -199,7 +201,12 @@ pub fn report_with_transfers(observed: &Observed, outcome: Outcome<'_>, transfer
         epoch: Some(observed.epoch())
             .filter(|epoch| !epoch.is_first() && !discarded)
             .map(|epoch| epoch.to_string()),
-        recovery: recovery::recovery(observed, membership.as_ref(), outcome),
+        recovery: recovery::recovery(
+            observed,
+            membership.as_ref(),
+            outcome,
+            transfers.in_place.sources.clone(),
+        ),
         founding: match outcome {
             Outcome::Refused { .. } => observed.last_status.founding.clone(),
             Outcome::Planned { effective, plan, .. } => bootstrap_status(effective, observed, plan),
@@ -254,7 +261,8 @@ pub fn report_with_transfers(observed: &Observed, outcome: Outcome<'_>, transfer
         capacity: if discarded { None } else { capacity::status(observed) },
         leader_move: crate::plan::leader_move(observed, outcome.plan()),
         restarted_for: members::restarted_for(observed),
-        revision_floor: in_place::revision_floor(observed),
+        revision_floor: in_place::revision_floor(observed, outcome.plan()),
+        last_loss: loss::last_loss(observed, &transfers.in_place, outcome.plan().is_some()),
         rebalance_retry_time: placement::retry_time(observed, membership.as_ref(), outcome),
         facts: Some(facts::facts(observed, membership.as_ref(), outcome)),
         members,
@@ -289,13 +297,6 @@ pub fn unseen(before: &KvorumClusterStatus, now: Timestamp, age: Duration, why: 
     let conditions = conditions::unseen(before, now, &note);
     let event = Event { warning: true, reason: format!("{:?}", ConditionReason::StaleView), note };
     Report { status: KvorumClusterStatus { conditions, ..before.clone() }, event: Some(event) }
-}
-
-/// Returns whether nothing is left of a cluster that the user has chosen to discard.
-fn is_discarded(plan: &Plan) -> bool {
-    matches!(plan.reason, Reason::BeginEmpty { .. })
-        && plan.step == Step::Nothing
-        && plan.waiting_on.is_none()
 }
 
 fn operation(observed: &Observed, outcome: Outcome<'_>) -> Option<Operation> {
@@ -435,6 +436,7 @@ fn event(observed: &Observed, status: &KvorumClusterStatus, outcome: Outcome<'_>
                 | Reason::InitialMemberNodeGone { .. }
                 | Reason::RetryBootstrap { .. }
                 | Reason::BeginEmpty { .. }
+                | Reason::StandbyLost
                 | Reason::Recover { stage: RecoveryStage::Begun { .. }, .. }
         );
         return Some(Event { warning: halted || needs_user || failed || is_damage, reason, note });

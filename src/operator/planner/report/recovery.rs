@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kvorum_api::{
-    KvorumClusterStatus, LogPosition, NewerSource, OperationKind, Recovered, RecoveryPlan, RecoveryStatus,
-    RecoverySurvivor, RecoveryVerdict,
+    CheckedSource, KvorumClusterStatus, LogPosition, NewerSource, OperationKind, Recovered, RecoveryPlan,
+    RecoveryStatus, RecoverySurvivor, RecoveryVerdict,
 };
 use kvorum_core::recovery::{self, LogId, Verdict};
 
@@ -27,8 +27,9 @@ pub(super) fn recovery(
     observed: &Observed,
     membership: Option<&Membership<'_>>,
     outcome: Outcome<'_>,
+    sources: Option<Vec<CheckedSource>>,
 ) -> Option<RecoveryStatus> {
-    let mut status = observed.last_status.recovery.clone().unwrap_or_default();
+    let mut status = RecoveryStatus { sources, ..observed.last_status.recovery.clone().unwrap_or_default() };
     match (membership, outcome) {
         (_, Outcome::Refused { .. }) => {}
         (Some(membership), Outcome::Planned { plan, effective, refused, .. }) => {
@@ -51,13 +52,13 @@ pub(super) fn recovery(
                 Some(OperationKind::Form | OperationKind::Hibernate | OperationKind::Wake)
             );
             // The user may recover by hand during a pause, so the wait for a quorum starts again afterwards.
-            if observed.spec.hibernate || plan.reason == Reason::Paused || is_locked_out(observed) {
+            if observed.hibernates() || plan.reason == Reason::Paused || is_locked_out(observed) {
                 status.since = None;
             } else if observed.cluster_id().is_some() && !expects_no_quorum && status.since.is_none() {
                 status.since = Some(Time(observed.now));
             }
             record_progress(observed, &plan.reason, &mut status);
-            if super::is_discarded(plan) {
+            if plan.has_discarded() {
                 status = RecoveryStatus { history: status.history, ..RecoveryStatus::default() };
             }
         }
@@ -134,6 +135,7 @@ fn to_status(observed: &Observed, status: &RecoveryStatus, plan: &recovery::Plan
         id: plan.id.to_string(),
         epoch: plan.next_epoch().to_string(),
         source: plan.source.name.clone(),
+        revision: plan.source.position.revision,
         verdict: if why.is_empty() { verdict(&plan.verdict) } else { RecoveryVerdict::LossPossible },
         why,
         backups,

@@ -7,7 +7,7 @@ mod tls;
 
 use std::collections::BTreeMap;
 
-use kvorum_api::{KvorumClusterSpec, MembershipMode, PodSettings, Timing};
+use kvorum_api::{KvorumClusterSpec, MembershipMode, PodSettings, StorageMedium, Timing};
 use serde::{Deserialize, Serialize};
 
 pub use self::tls::{TlsMode, TlsSettings};
@@ -19,6 +19,8 @@ const HEARTBEAT: &str = "spec.timing.heartbeatIntervalMs";
 const ELECTION: &str = "spec.timing.electionTimeoutMs";
 
 const QUOTA: &str = "spec.storage.quota";
+const MEDIUM: &str = "spec.storage.medium";
+const STORAGE_SIZE: &str = "spec.storage.size";
 const MEMBERSHIP: &str = "spec.membership";
 
 const AUDIT_LOG: &str = "spec.auditLog";
@@ -86,6 +88,10 @@ impl Settings {
         );
         settings.put(TLS, &TlsSettings::of(spec.tls.as_ref()), &TlsSettings::default());
         settings.put(QUOTA, &spec.storage.quota, &default.storage.quota);
+        if spec.storage.medium.is_some() {
+            settings.put(MEDIUM, &spec.storage.medium, &None);
+            settings.put(STORAGE_SIZE, &spec.storage.size, &default.storage.size);
+        }
         let forward = spec.bootstrap.migrate.as_ref().filter(|migrate| migrate.forward);
         let source = forward.map(|migrate| (&migrate.endpoints, &migrate.tls, &migrate.credentials_secret));
         settings.put(FORWARD, &source, &None);
@@ -96,6 +102,11 @@ impl Settings {
     /// Returns `spec.image`.
     pub fn image(&self) -> Option<String> {
         self.get(IMAGE)
+    }
+
+    /// Returns where a member without a PVC keeps its data.
+    pub fn medium(&self) -> Option<StorageMedium> {
+        self.get(MEDIUM)
     }
 
     /// Returns whether the member can forward requests to the source of a migration.
@@ -156,6 +167,8 @@ impl Settings {
     pub(crate) fn limits(&self) -> KvorumClusterSpec {
         let mut spec = KvorumClusterSpec::default();
         spec.storage.quota = self.quota();
+        spec.storage.medium = self.medium();
+        spec.storage.size = self.get(STORAGE_SIZE).unwrap_or(spec.storage.size);
         spec.pod.resources = self.get("spec.pod.resources");
         spec.pod.env = self.get("spec.pod.env").unwrap_or_default();
         spec.pod.extra_args = self.get("spec.pod.extraArgs").unwrap_or_default();

@@ -34,9 +34,13 @@ const DISARM_INTERVAL: SignedDuration = SignedDuration::from_secs(60);
 const MIB: f64 = (1 << 20) as f64;
 
 impl Observed {
-    /// Returns the spec with the size and the quota that the cluster has grown to.
+    /// Returns the spec with the size and the quota that the cluster has grown to, and without a medium that is ignored.
     pub fn grown_spec(&self) -> Cow<'_, KvorumClusterSpec> {
-        grown_spec(&self.spec, self.memory().auto_grow, self.claim_sizes)
+        let mut spec = grown_spec(&self.spec, self.memory().auto_grow, self.claim_sizes);
+        if assess(self).medium() != spec.storage.medium {
+            spec.to_mut().storage.medium = None;
+        }
+        spec
     }
 }
 

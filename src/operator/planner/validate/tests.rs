@@ -42,7 +42,7 @@ fn schema_errors_report_field_value_and_fix() {
         (json!({ "snapshotCount": -1 }), "spec.snapshotCount is -1: must be 1 or more"),
         (
             json!({ "recovery": { "policy": "Never" } }),
-            "spec.recovery.policy is \"Never\": must be one of Automatic, Confirm, Manual",
+            "spec.recovery.policy is \"Never\": must be one of Automatic, Confirm, Manual, AcceptLoss",
         ),
         (
             json!({ "recovery": { "detectionWindowSeconds": 0 } }),

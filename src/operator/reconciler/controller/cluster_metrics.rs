@@ -27,6 +27,8 @@ struct Sample {
     certificates: Vec<CertificateStatus>,
     /// The lifetime that is requested for them. `None` for the user's own Secrets.
     validity_days: Option<i32>,
+    /// The number of accepted losses, and the time of the last in seconds.
+    losses: Option<(i64, i64)>,
 }
 
 /// The values of a gauge's own labels, and the value of the series.
@@ -78,6 +80,18 @@ const GAUGES: &[Gauge] = &[
         labels: &[],
         series: validity,
     },
+    Gauge {
+        name: "kvorum_cluster_accepted_losses",
+        help: "Number of losses that spec.recovery.policy AcceptLoss has ended. Absent before the first",
+        labels: &[],
+        series: |sample| Vec::from_iter(sample.losses.map(|(count, _)| (Vec::new(), count.into()))),
+    },
+    Gauge {
+        name: "kvorum_cluster_last_loss_timestamp_seconds",
+        help: "When the cluster served again after its last accepted loss",
+        labels: &[],
+        series: |sample| Vec::from_iter(sample.losses.map(|(_, time)| (Vec::new(), time.into()))),
+    },
 ];
 
 impl ClusterMetrics {
@@ -107,6 +121,7 @@ impl ClusterMetrics {
                 .collect(),
             members: status.members.iter().map(|member| (member.role, member.health)).collect(),
             logs: logs.collect(),
+            losses: status.last_loss.as_ref().map(|loss| (loss.count, loss.time.0.as_second())),
             certificates: status.tls.as_ref().map(|tls| tls.certificates.clone()).unwrap_or_default(),
         };
         self.set(&cluster.namespace, &cluster.name, sample);
@@ -208,6 +223,7 @@ mod tests {
                 logs: vec![("db-0".to_owned(), 7, 9), ("db-1".to_owned(), 8, 8)],
                 certificates: vec![serde_json::from_str(certificate).unwrap()],
                 validity_days: Some(2),
+                losses: Some((3, 90)),
             };
             metrics.set("prod", name, sample);
         }
@@ -228,7 +244,9 @@ kvorum_member_lag_entries{member="db-0",name="db",namespace="prod"} 2
 kvorum_member_lag_entries{member="db-1",name="db",namespace="prod"} 1
 kvorum_cluster_certificate_expiration_timestamp_seconds{certificate="a\"b",name="db",namespace="prod",type="leaf"} 60
 kvorum_cluster_certificate_expiration_timestamp_seconds{certificate="a\"b",name="db",namespace="prod",type="ca"} 120
-kvorum_cluster_certificate_validity_seconds{name="db",namespace="prod"} 172800"#;
+kvorum_cluster_certificate_validity_seconds{name="db",namespace="prod"} 172800
+kvorum_cluster_accepted_losses{name="db",namespace="prod"} 3
+kvorum_cluster_last_loss_timestamp_seconds{name="db",namespace="prod"} 90"#;
         assert_eq!(series.join("\n"), expected);
     }
 }

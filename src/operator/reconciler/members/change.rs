@@ -160,6 +160,7 @@ impl Members {
             | Step::Grant { .. }
             | Step::Start(_)
             | Step::Stop { .. }
+            | Step::Restart { .. }
             | Step::ReleaseVolume { .. }
             | Step::Hibernate { .. }
             | Step::Dismantle { .. } => Ok(()),

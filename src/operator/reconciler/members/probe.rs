@@ -30,7 +30,7 @@ impl Members {
         observed.measured.clear();
         let assessment = assess(&observed);
         let strays =
-            Vec::from_iter(observed.members.keys().filter(|name| assessment.has_stray_pod(name)).cloned());
+            Vec::from_iter(observed.members.keys().filter(|name| !assessment.is_queried(name)).cloned());
         join_all(observed.members.iter_mut().map(async |(name, member)| {
             member.state = Probe::NotAsked;
             member.status = match member.client_url() {

@@ -5,13 +5,15 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, LabelSelecto
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kvorum_planner::effective::EffectiveSpec;
 
-use super::{CLUSTER_LABEL, LEAVING, ROLE_LABEL, VOTER, labels, match_labels, owned};
+use super::{CLUSTER_LABEL, LEARNER, LEAVING, ROLE_LABEL, VOTER, labels, match_labels, owned};
 
-/// Builds a budget with an integer `minAvailable` over the voters' Pods.
+/// Builds a budget with an integer `minAvailable` over the voters' Pods, and with `has_learners` over all members' Pods.
 ///
 /// It never uses `maxUnavailable`. Kubernetes computes that from the KvorumCluster's `spec.replicas`, so during a scale-in
 /// it would allow evictions that break the quorum.
-pub fn budget(effective: &EffectiveSpec, min_available: u32) -> PodDisruptionBudget {
+pub fn budget(effective: &EffectiveSpec, min_available: u32, has_learners: bool) -> PodDisruptionBudget {
+    // A leaving member votes until it is removed.
+    let roles = has_learners.then_some(LEARNER).into_iter().chain([LEAVING, VOTER]);
     PodDisruptionBudget {
         metadata: owned(effective.name.clone(), effective, labels(&effective.name)),
         spec: Some(PodDisruptionBudgetSpec {
@@ -20,8 +22,7 @@ pub fn budget(effective: &EffectiveSpec, min_available: u32) -> PodDisruptionBud
                 match_expressions: Some(vec![LabelSelectorRequirement {
                     key: ROLE_LABEL.to_owned(),
                     operator: "In".to_owned(),
-                    // A leaving member votes until it is removed.
-                    values: Some(vec![LEAVING.to_owned(), VOTER.to_owned()]),
+                    values: Some(roles.map(str::to_owned).collect()),
                 }]),
                 ..match_labels(&[(CLUSTER_LABEL, &effective.name)])
             }),
@@ -31,4 +32,9 @@ pub fn budget(effective: &EffectiveSpec, min_available: u32) -> PodDisruptionBud
         }),
         status: None,
     }
+}
+
+pub(crate) fn selects_learners(budget: &PodDisruptionBudget) -> bool {
+    let rules = budget.spec.as_ref().and_then(|spec| spec.selector.as_ref()?.match_expressions.as_ref());
+    rules.into_iter().flatten().flat_map(|rule| rule.values.iter().flatten()).any(|role| role == LEARNER)
 }

@@ -3,7 +3,7 @@
 use k8s_openapi::api::core::v1::{EnvVar, EnvVarSource, Pod, SecretKeySelector};
 use kube::ResourceExt;
 use kvorum_api::{Bootstrap, HelperPodSettings};
-use kvorum_core::transfer::ACCEPT_VARIABLE;
+use kvorum_core::transfer::{ACCEPT_VARIABLE, FLOOR_TIME_VARIABLE};
 use kvorum_planner::import::{JobKind, JobRequest, accept};
 use kvorum_planner::names::{MemberName, with_scheme};
 use kvorum_planner::observed::{Identity, Observed};
@@ -48,9 +48,13 @@ pub(crate) fn import_pod(
     pod
 }
 
-/// Returns the variable that gives a job the risks that it may take.
-pub(crate) fn accept_variable(observed: &Observed, bootstrap: &Bootstrap) -> Option<EnvVar> {
-    Some(variable(ACCEPT_VARIABLE, accept::accepted(observed, bootstrap)?))
+/// Returns the variables that give a job the risks that it may take, and the time of the revision floor.
+pub(crate) fn restore_variables(observed: &Observed, bootstrap: &Bootstrap) -> impl Iterator<Item = EnvVar> {
+    let variables = [
+        (ACCEPT_VARIABLE, accept::accepted(observed, bootstrap)),
+        (FLOOR_TIME_VARIABLE, observed.memory().floor_time().map(|time| time.to_string())),
+    ];
+    variables.into_iter().filter_map(|(name, value)| Some(variable(name, value?)))
 }
 
 /// Returns the access to the cluster that receives the data.

@@ -8,12 +8,15 @@ use std::collections::BTreeMap;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kvorum_api::KvorumClusterSpec;
 use kvorum_planner::names::{PROTECTED_LABEL, RESTART};
+use kvorum_planner::observed::VolumeAnnotations;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::hints::PEER_HINTS;
 use super::pod::DEFAULT_CONTAINER;
-use super::{HOLDS, LEFT_SERVICE_AT, MEMBER_LABEL, ROLE_LABEL, SETTINGS, labels, prune_protection};
+use super::{
+    HOLDS, LEFT_SERVICE_AT, MEMBER_LABEL, ROLE_LABEL, SETTINGS, every_annotation_of, labels, prune_protection,
+};
 
 type Entries = BTreeMap<String, String>;
 
@@ -42,7 +45,8 @@ impl CustomMetadata {
         custom_labels.retain(|key, _| !common.contains_key(key) && key != ROLE_LABEL && key != MEMBER_LABEL);
         let reserved =
             [SETTINGS, HOLDS, RESTART, LEFT_SERVICE_AT, PEER_HINTS, DEFAULT_CONTAINER, LAST_APPLIED];
-        annotations.retain(|key, _| !reserved.contains(&key.as_str()));
+        let record = every_annotation_of(&VolumeAnnotations::default());
+        annotations.retain(|key, _| !reserved.contains(&key.as_str()) && !record.contains_key(key.as_str()));
         Self { labels: custom_labels, annotations }
     }
 

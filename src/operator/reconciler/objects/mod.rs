@@ -11,6 +11,7 @@ mod budget;
 mod claim;
 mod credentials;
 mod customize;
+pub(crate) mod data;
 pub(crate) mod digest_key;
 mod discovery;
 pub(crate) mod drill;
@@ -35,6 +36,7 @@ use kvorum_planner::effective::EffectiveSpec;
 use kvorum_planner::names::Addressing;
 
 pub use budget::budget;
+pub(crate) use budget::selects_learners;
 pub use claim::claim;
 pub(crate) use claim::{REQUESTED_CLASS, SHRUNK_TO, claim_labels, prune_protection};
 pub(crate) use customize::{ZONE, container_security_context, pod_security_context};

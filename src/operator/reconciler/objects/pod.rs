@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{
     Container, ContainerPort, EnvVar, EnvVarSource, HTTPGetAction, Lifecycle, LifecycleHandler,
-    ObjectFieldSelector, PersistentVolumeClaimVolumeSource, Pod, PodSpec, Probe, SleepAction, Volume,
-    VolumeMount,
+    ObjectFieldSelector, Pod, PodSpec, Probe, SleepAction,
 };
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kvorum_planner::arguments::{Place, arguments, environment};
@@ -13,6 +12,7 @@ use kvorum_planner::effective::EffectiveSpec;
 use kvorum_planner::names::{CLIENT_PORT, METRICS_PORT, PEER_PORT};
 use kvorum_planner::step::StartOptions;
 
+use super::data::{MOUNT, mount_data};
 use super::metadata::{Eviction, update_pod};
 use super::quota::{Values, quota_bytes};
 use super::{
@@ -35,10 +35,6 @@ pub const LEFT_SERVICE_AT: &str = "kvorum.dev/led-away-since";
 const NAMESPACE_VARIABLE: &str = "MEMBER_NAMESPACE";
 
 pub(super) const DEFAULT_CONTAINER: &str = "kubectl.kubernetes.io/default-container";
-
-/// The mount path of the volume. The data is in a subdirectory, because a file system has directories of its own at its
-/// root.
-const MOUNT: &str = "/var/lib/kvorum";
 
 /// The time for a stopping member to transfer leadership and close its log.
 const GRACE_SECONDS: i64 = 30;
@@ -86,6 +82,7 @@ pub(crate) fn pod_with_quota(
     update_pod(&mut metadata, &effective.spec, Eviction::default());
     let mut pod =
         Pod { metadata, spec: Some(pod_spec(effective, start_options, image, quota)), status: None };
+    mount_data(&mut pod, &effective.spec, start_options);
     super::credentials::mount_hashes(&mut pod, start_options);
     let host = addressing(&effective.name, &effective.namespace).host(&start_options.member);
     super::tls::mount_certificates(&mut pod, start_options, host);
@@ -124,14 +121,6 @@ fn pod_spec(
         hostname: Some(start_options.member.to_string()),
         subdomain: Some(headless_name(&effective.name)),
         containers: vec![container(effective, start_options, image, quota)],
-        volumes: Some(vec![Volume {
-            name: "data".to_owned(),
-            persistent_volume_claim: Some(PersistentVolumeClaimVolumeSource {
-                claim_name: start_options.member.to_string(),
-                read_only: None,
-            }),
-            ..Volume::default()
-        }]),
         restart_policy: Some("Always".to_owned()),
         termination_grace_period_seconds: Some(GRACE_SECONDS),
         security_context: Some(pod_security_context(settings)),
@@ -179,11 +168,6 @@ fn container(
             port("metrics", METRICS_PORT),
         ]),
         resources: settings.resources.clone(),
-        volume_mounts: Some(vec![VolumeMount {
-            name: "data".to_owned(),
-            mount_path: MOUNT.to_owned(),
-            ..VolumeMount::default()
-        }]),
         lifecycle: (!start_options.hold).then(pre_stop_sleep),
         // The startup probe allows half an hour to replay a long log. `/livez` checks only this member, because a lost
         // quorum must not kill the survivors.

@@ -103,7 +103,7 @@ fn the_default_services_and_budget_match_their_snapshots() {
     let effective = effective(KvorumClusterSpec::default());
     assert_yaml_snapshot!("headless_service", headless_service(&effective));
     assert_yaml_snapshot!("client_service", client_service(&effective));
-    assert_yaml_snapshot!("budget", budget(&effective, 2));
+    assert_yaml_snapshot!("budget", budget(&effective, 2, false));
 }
 
 /// If a label or annotation conflicts with one of the operator's, the operator's value wins.

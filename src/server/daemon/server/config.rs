@@ -34,6 +34,7 @@ use tls::TlsConfig;
 use urls::{advertise, listen};
 
 use super::memory_limit;
+use super::mode::Mode;
 use super::source::SourceConfig;
 use crate::rpc::AuthOptions;
 
@@ -63,6 +64,7 @@ pub struct Config {
     pub advertise_peer: Vec<HostUrl>,
     pub advertise_client: Vec<HostUrl>,
     pub first_start: BootstrapFlags,
+    pub mode: Option<Mode>,
     /// Empty: whom the system's configuration names.
     pub name_servers: Vec<SocketAddr>,
 
@@ -350,8 +352,10 @@ fn build(settings: &Settings) -> Result<Config, String> {
     };
     let keep = |value: u64| usize::try_from(value).unwrap_or(usize::MAX);
     let memory = memory_limit::resolve(settings.int("kvorum-memory-limit-bytes"))?;
+    let mode = bootstrap::mode(settings)?;
     Ok(Config {
-        first_start: first_start(settings, &name, &advertise_peer)?,
+        first_start: first_start(settings, &name, &advertise_peer, mode.as_ref())?,
+        mode,
         name_servers: name_servers(settings)?,
         name,
         data_dir,

@@ -46,12 +46,18 @@ impl SocketMemory {
         Self::find_with(limit_bytes, &read_lossy)
     }
 
-    /// Ignores a cgroup with a higher limit, because its sockets may belong to other programs.
+    /// Ignores a cgroup with a higher limit if it has other processes, because its sockets may be theirs. A container's
+    /// limit is higher than the server's if the data directory is in memory.
     fn find_with(limit_bytes: u64, read: &dyn Fn(&Path) -> String) -> Option<SocketMemory> {
         let sets_limit = |cgroup: &PathBuf| {
             read(&cgroup.join("memory.max")).trim().parse().is_ok_and(|max: u64| max <= limit_bytes)
         };
-        cgroups(read).into_iter().find(sets_limit).map(|cgroup| SocketMemory(cgroup.join("memory.stat")))
+        let is_own = |cgroup: &PathBuf| {
+            read(&cgroup.join("memory.max")).trim().parse::<u64>().is_ok()
+                && read(&cgroup.join("cgroup.procs")).lines().count() == 1
+        };
+        let found = cgroups(read).into_iter().find(|cgroup| sets_limit(cgroup) || is_own(cgroup));
+        found.map(|cgroup| SocketMemory(cgroup.join("memory.stat")))
     }
 
     pub(super) fn bytes(&self) -> u64 {
@@ -193,6 +199,8 @@ mod tests {
         };
         assert_eq!(SocketMemory::find_with(200, &read).unwrap().0, Path::new("/cg/pod/memory.stat"));
         assert!(SocketMemory::find_with(100, &read).is_none());
+        let alone = |path: &Path| if path == "/cg/pod/cgroup.procs" { "1\n".to_owned() } else { read(path) };
+        assert!(SocketMemory::find_with(100, &alone).is_some());
     }
 
     #[test]

@@ -37,3 +37,9 @@ pub use plan::{BUMP, DivergingTail, Evidence, Plan, PlanError, RecordedMembershi
 pub use position::{CHECKSUM_OK, CHECKSUM_UNCHECKED, Config, Position};
 pub use token::{BUMP_MAX, LogId, Token, TokenError};
 pub use verdict::{LossRisk, Verdict};
+
+/// The file in `--kvorum-mode-dir` that is `true` for inspect-only mode.
+pub const HOLD_FILE: &str = "hold";
+
+/// The file in `--kvorum-mode-dir` that has a [`Token`], or is empty.
+pub const RECOVER_FILE: &str = "recover";

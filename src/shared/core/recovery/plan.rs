@@ -15,7 +15,7 @@ use super::verdict::{LossRisk, Verdict, verdict};
 use crate::types::{LogIndex, MemberId};
 
 /// The revisions to skip if writes may be lost. It exceeds what a cluster writes between a survivor's last entry and
-/// the failure. It doubles with each epoch, because a whole epoch may have been lost with its own bump.
+/// the failure.
 pub const BUMP: u64 = 1_000_000_000;
 
 /// A stopped member whose data directory has survived.
@@ -67,6 +67,8 @@ pub struct Evidence {
     pub refused: BTreeSet<String>,
     /// The last entry of the source that began that epoch.
     pub not_below: Option<LogId>,
+    /// A revision that the cluster is known to have reached, or 0.
+    pub seen_revision: i64,
 }
 
 /// A recovery plan. Equal plans have equal IDs.
@@ -183,20 +185,30 @@ pub fn plan(survivors: &[Survivor], known: &Evidence) -> Result<Plan, PlanError>
     if let Some(greater) = fit.iter().find(is_greater) {
         verdict.add_risk(LossRisk::GreaterLog { source: source.name.clone(), greater: greater.name.clone() });
     }
+    let lost_epochs = lost_epoch.map_or(0, |_| (known.epoch.counter() - found.counter()).max(1));
     let epoch = if lost_epoch.is_some() { known.epoch.clone() } else { found };
     let whole = survivors.iter().filter(|survivor| survivor.position.is_intact());
     let held: BTreeSet<_> = whole.chain([source]).map(|survivor| &survivor.position.member_id).collect();
     let absent = voters.iter().filter(|voter| !held.contains(voter)).cloned().collect();
     let diverging = survivors.iter().filter_map(|other| diverging(source, other)).collect();
-    let bump = if verdict == Verdict::Lossless { 0 } else { bump_after(&epoch) };
+    let bump = if verdict == Verdict::Lossless {
+        0
+    } else {
+        bump(lost_epochs, &source.position, known.seen_revision)
+    };
     let source = source.clone();
     let id = name(&survivors, &source, &membership, &verdict);
     let voters = membership.voters;
     Ok(Plan { id, epoch, source, survivors, voters, absent, verdict, diverging, bump })
 }
 
-fn bump_after(epoch: &Epoch) -> u64 {
-    (BUMP << epoch.counter().min(30)).min(BUMP_MAX)
+/// Each epoch that was lost as a whole may have skipped [`BUMP`] revisions, and written as many. The result is a multiple
+/// of it, by which a backup recognizes the jump.
+fn bump(lost_epochs: u64, source: &Position, seen_revision: i64) -> u64 {
+    let behind =
+        source.revision.and_then(|revision| u64::try_from(seen_revision - revision).ok()).unwrap_or(0);
+    let steps = lost_epochs.saturating_mul(2).max(behind.div_ceil(BUMP)).saturating_add(1);
+    BUMP * steps.min(BUMP_MAX / BUMP)
 }
 
 /// Returns the survivors' epoch, if they all have the same cluster ID and epoch.

@@ -39,6 +39,9 @@ pub const SITE_VARIABLE: &str = "KVORUM_SITE";
 /// Is `true` for a restore whose manifest has `ifAvailable`. It may be applied twice, so its `--replace` can be revoked.
 pub const IF_AVAILABLE_VARIABLE: &str = "KVORUM_IF_AVAILABLE";
 
+/// Tells a restore when the cluster had passed no more than `--above-revision`, if that is later than its last backup.
+pub const FLOOR_TIME_VARIABLE: &str = "KVORUM_ABOVE_REVISION_TIME";
+
 /// Tells a save the schedule's `acknowledgedHistories`, separated by commas.
 pub const ACKNOWLEDGED_VARIABLE: &str = "KVORUM_ACKNOWLEDGED";
 

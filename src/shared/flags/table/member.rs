@@ -47,6 +47,10 @@ pub(super) const KVORUM: &[Flag] = &[
         "Recovery token that forces a new single-member cluster after quorum loss. It applies only to the \
          data directory that it names, and only once, so it is safe to leave set.",
     ),
+    Flag::text("kvorum-mode-dir", "").releases(Releases::Kvorum).help(
+        "Directory whose files hold and recover replace --kvorum-hold and --kvorum-recover. The server restarts \
+         itself when they change. The operator sets this.",
+    ),
     Flag::bool("kvorum-await-founding-grant", "false").releases(Releases::Kvorum).help(
         "Wait for a bootstrap grant before creating a cluster: POST /kvorum/founding/grant/DISK, where \
          DISK is position.disk from /kvorum/state. A wiped data directory gets a new ID and needs a new \

@@ -193,6 +193,7 @@ impl Drill<'_> {
             accepted: Accepted::default(),
             bump: Bump::default(),
             above_revision: 0,
+            above_time: None,
             is_operator: false,
             scratch_dir: scratch_dir.clone(),
         };

@@ -88,6 +88,14 @@ impl Seen {
         Self { may_lack_high: is_old && above == 0, ..Self::new(catalog.points().chain(from_start), above) }
     }
 
+    /// Otherwise each restore from the same old backup would add all the time since that backup again.
+    pub(super) fn with_above_at(mut self, time: Option<Timestamp>) -> Self {
+        if let Some(((_, seen), time)) = self.points.last_mut().zip(time) {
+            *seen = time.max(*seen);
+        }
+        self
+    }
+
     pub(super) fn lowered_if(mut self, is_lowered: bool) -> Self {
         self.points.retain(|(revision, _)| !is_lowered || *revision < SAFE_LIMIT);
         Self { is_lowered, ..self }
@@ -197,6 +205,19 @@ mod tests {
         }
         assert!(revision < SAFE_LIMIT);
         assert!(target(Bump::Clock, &[(7, NOW)], 0, CLOCK_MAX / 1_000_000 - 1) < SAFE_LIMIT);
+    }
+
+    #[test]
+    fn a_thousand_restores_from_one_old_backup_keep_14_digits() {
+        let (mut revision, mut now) = (7, NOW);
+        for _ in 0..1000 {
+            let seen = Seen::new([(7, at(NOW - 365 * 24 * HOUR))], revision).with_above_at(Some(at(now)));
+            now += 24 * HOUR;
+            let next = Bump::Clock.target(&seen, at(now)).unwrap().unwrap();
+            assert!(next > revision + 24 * HOUR * 40_000);
+            revision = next;
+        }
+        assert!(revision < SAFE_LIMIT);
     }
 
     #[test]

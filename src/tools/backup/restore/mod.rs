@@ -26,7 +26,7 @@ use kvorum_client::Client;
 use kvorum_core::transfer::{Accepted, AccessNote, FailureReason as Reason, RestoreResult, Risk};
 use kvorum_proto::kvorumpb::Phase;
 use kvorum_snapshot::Checksum;
-use kvorum_transfer::load::{self, LoadError, Promotion};
+use kvorum_transfer::load::{self, Import, LoadError, Promotion};
 
 pub use bump::Bump;
 use bump::{SAFE_LIMIT, Seen};
@@ -65,6 +65,8 @@ pub struct RestoreOptions {
     pub bump: Bump,
     /// A revision that clients have seen, and that the bump must also pass. Zero if none is known.
     pub above_revision: i64,
+    /// When the cluster was known to be near `above_revision`. By default, that is the last time in the source.
+    pub above_time: Option<Timestamp>,
     /// Keeps the mark of the tenants that an operator had set, because `spec.tenants.defaults` applies only to those.
     pub is_operator: bool,
     pub scratch_dir: PathBuf,
@@ -83,6 +85,8 @@ pub enum RestoreSource {
         /// Decrypt a local file. A store has its own.
         identities: Identities,
     },
+    /// No data. The cluster only gets a revision above those that clients may have seen.
+    Empty,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -98,6 +102,7 @@ pub struct Selection {
 impl RestoreSource {
     fn describe(&self) -> String {
         match self {
+            Self::Empty => "an empty store".to_owned(),
             Self::Snapshot { store: None, path, .. } => path.clone(),
             Self::Snapshot { store: Some(store), path, .. } => format!("{path} in {}", store.url),
             Self::Backups { store, selection: Selection { backup, history, schedule, target, .. } } => {
@@ -135,6 +140,7 @@ pub async fn restore(
         RestoreSource::Snapshot { store, path, checksum, identities } => {
             restore.import_snapshot(store.as_ref(), path, *checksum, identities).await
         }
+        RestoreSource::Empty => restore.import_nothing().await,
     }
 }
 
@@ -271,7 +277,7 @@ impl Restore<'_> {
     async fn import_plan(&self, planned: Planned<'_>, lowers: bool) -> Result<RestoreResult> {
         let (Planned { store, catalog, plan, .. }, scratch) = (planned, &self.options.scratch_dir);
         // Clients may have seen any revision in the store, including those after the target.
-        let seen = Seen::in_store(catalog, self.options.above_revision).lowered_if(lowers);
+        let seen = self.dated(Seen::in_store(catalog, self.options.above_revision)).lowered_if(lowers);
         let settings = self.read_settings(planned).await?;
         settings.check_version(plan.base.auth, &self.options.accepted)?;
         let mut label = Label {
@@ -325,8 +331,9 @@ impl Restore<'_> {
             Input { base: Base::File { file, name: path.to_owned(), checksum }, archive: None, progress };
         let lowers = self.options.bump == Bump::Lower;
         let survey = self.survey(&mut input, lowers).await?;
-        let seen =
-            Seen::new([(survey.base.revision, modified)], self.options.above_revision).lowered_if(lowers);
+        let seen = self
+            .dated(Seen::new([(survey.base.revision, modified)], self.options.above_revision))
+            .lowered_if(lowers);
         let mut label =
             Label { restore_id: self.options.source.id(), role: self.options.role, ..Label::default() };
         label.caveats.extend(self.declared_mark());
@@ -335,6 +342,29 @@ impl Restore<'_> {
         let mut settings = Settings::default();
         settings.access.is_target_closed = load::is_auth_enabled(self.client).await?;
         self.import(&input, survey, seen, label, &settings).await
+    }
+
+    async fn import_nothing(&self) -> Result<RestoreResult> {
+        let time = self.options.above_time.map_or(self.start_time, |time| time.min(self.start_time));
+        let seen =
+            Seen::new([(1, time)], self.options.above_revision).lowered_if(self.options.bump == Bump::Lower);
+        let label = Label { restore_id: self.options.source.id(), ..Label::default() };
+        let label = self.add_revision_caveats(label, &seen, 1)?;
+        let import = Import::begin(self.client, &label.to_string(), 0).await?;
+        import.follow(0, 1, false).await?;
+        let bump_to = self.options.bump.target(&seen, Timestamp::now())?;
+        let promotion =
+            Promotion { revision: 1, leases: Default::default(), auth: Default::default(), bump_to };
+        Ok(RestoreResult {
+            source: self.options.source.describe(),
+            restored_revision: 1,
+            revision: import.promote(promotion).await?,
+            ..result_of(label, None)
+        })
+    }
+
+    fn dated(&self, seen: Seen) -> Seen {
+        seen.with_above_at(self.options.above_time.map(|time| time.min(self.start_time)))
     }
 
     async fn survey(&self, input: &mut Input<'_>, may_renumber: bool) -> Result<Survey> {

@@ -134,6 +134,9 @@ impl Pruning<'_> {
         if !self.dry_run {
             self.store.remove_stale_uploads(STALE_UPLOAD_AGE).await?;
             delete(self.store, &catalog, &deletions).await?;
+            for id in &deletions.expired {
+                enter::enter_end(self.store, &catalog, id).await?;
+            }
         }
         let unrelated = Histories::of(&catalog).unrelated_to(scope.history);
         Ok(Pruned { names: Vec::from_iter(deletions.names()), result: deletions.result, unrelated })

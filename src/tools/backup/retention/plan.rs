@@ -1,4 +1,5 @@
-//! Decides what retention deletes. Each history is counted by itself, in order of revision.
+//! Decides what retention deletes. Each history is counted by itself, in order of revision. One that has ended loses all
+//! its backups once its successors have `keep_last`, so that repeated restores do not pile them up.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -41,6 +42,8 @@ pub(crate) struct Deletions<'a> {
     pub abandoned: Vec<&'a str>,
     /// The last good backup of each history that loses something. The plan is valid only if they are restorable.
     pub survivors: Vec<&'a Manifest>,
+    /// The replaced histories that lose everything that the schedule has written.
+    pub expired: Vec<String>,
     pub result: PruneResult,
 }
 
@@ -76,13 +79,19 @@ pub(crate) fn plan<'a>(
         histories.iter().filter(|history| history.id == scope.history || continued.contains(history.id))
     {
         let Some(history) = history.of_schedule(Some(schedule)) else { continue };
+        if let Some(successor) = displacing_backup(&histories, &history, scope.history, retention, now) {
+            deletions.expire(catalog, &history, successor);
+            continue;
+        }
         let kept = deletions.prune(catalog, &history, retention, scope.saved, now);
         if history.id == scope.history {
             deletions.result.oldest_kept = kept.iter().map(|backup| backup.info().time).min();
         }
     }
     for id in continued.iter().copied().chain([scope.history]) {
-        deletions.trim_rules(catalog, id, schedule);
+        if !deletions.expired.iter().any(|expired| expired == id) {
+            deletions.trim_rules(catalog, id, schedule);
+        }
     }
     let own = || catalog.backups.iter().filter(|backup| backup.belongs_to(schedule));
     if own().any(Backup::is_good) {
@@ -112,6 +121,28 @@ fn ended_ancestors<'a>(histories: &'a Histories<'_>, id: &str, now: Timestamp) -
     };
     let replaced = histories.succession().prunable(id).into_iter();
     replaced.filter(|id| histories.get(id).is_some_and(has_ended)).collect()
+}
+
+/// Returns the newest backup of the history `current`, if nothing of its ancestor `old` needs to stay.
+fn displacing_backup<'a>(
+    histories: &Histories<'a>,
+    old: &History<'_>,
+    current: &str,
+    retention: &Retention,
+    now: Timestamp,
+) -> Option<&'a Backup> {
+    let schedule = Some(retention.schedule.as_str());
+    let succession = histories.succession();
+    let own = histories.get(current)?.of_schedule(schedule)?;
+    let later = histories.iter().filter(|new| {
+        succession.replaces(new.id, old.id) && (new.id == current || succession.replaces(current, new.id))
+    });
+    let backups = later.filter_map(|new| new.of_schedule(schedule)).flat_map(|new| new.backups);
+    let count = backups.filter(|backup| backup.is_good() && !backup.manifest.for_auth_change).count();
+    let cutoff = age::cutoff(&age::birth_times(&own.backups, now), retention.keep_within, now);
+    let is_old = old.extent().end_time < cutoff && old.backups.iter().all(|backup| backup.modified < cutoff);
+    let newest = own.backups.iter().copied().rfind(|backup| backup.is_good());
+    newest.filter(|_| is_old && count >= retention.keep_last.get())
 }
 
 /// Returns `None` if the ID is neither a history's nor that of a chain without one.
@@ -189,6 +220,18 @@ fn branch_ends<'a>(history: &History<'a>) -> Vec<&'a Backup> {
 impl<'a> Deletions<'a> {
     pub(crate) fn names(&self) -> BTreeSet<String> {
         self.backups.iter().map(|backup| backup.info.name.clone()).collect()
+    }
+
+    /// Its rules objects stay while a manual backup or another schedule needs them.
+    fn expire(&mut self, catalog: &'a Catalog, history: &History<'a>, successor: &'a Backup) {
+        self.backups.extend(history.backups.iter().map(|backup| &backup.manifest));
+        history.chains.iter().for_each(|chain| self.delete_chain(chain));
+        let all = catalog.backups.iter().filter(|backup| backup.info().history == history.id);
+        if all.count() == history.backups.len() {
+            self.rules.extend(catalog.rules_of(history.id).map(|(name, _)| name));
+        }
+        self.survivors.push(&successor.manifest);
+        self.expired.push(history.id.to_owned());
     }
 
     /// Returns the backups that the history keeps.

@@ -39,6 +39,7 @@ pub(super) fn check_plan(
     let current = histories.get(scope.history);
     // An ancestor is pruned only because it is silent and was replaced. Any of its objects or a role can refute that.
     let losers = deletions.survivors.iter().map(|survivor| survivor.info.history.as_str());
+    let losers = losers.chain(deletions.expired.iter().map(String::as_str));
     let ancestors =
         Vec::from_iter(losers.filter(|id| *id != scope.history).filter_map(|id| histories.get(id)));
     let is_pruned = |id: &str| id == scope.history || ancestors.iter().any(|ancestor| ancestor.id == id);

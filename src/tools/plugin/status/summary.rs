@@ -4,9 +4,10 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
 use kvorum_api::{
-    BackupPhase, CertificateStatus, Condition, ConditionReason, ConditionStatus, ConditionType, DefaultTls,
-    DisabledProtection, DrillStatus, ImportPhase, ImportStatus, KvorumBackup, KvorumBackupSchedule,
-    KvorumCluster, KvorumClusterStatus, MemberStatus, PendingConfirmation, Phase, RecoverableWindow,
+    AcceptedLoss, BackupPhase, CertificateStatus, Condition, ConditionReason, ConditionStatus, ConditionType,
+    DefaultTls, DisabledProtection, DrillStatus, ImportPhase, ImportStatus, KvorumBackup,
+    KvorumBackupSchedule, KvorumCluster, KvorumClusterStatus, MemberStatus, PendingConfirmation, Phase,
+    RecoverableWindow,
 };
 use kvorum_api::{CapacityStatus, NextAction, SwitchStatus};
 use kvorum_planner::backup::archive::ARCHIVING;
@@ -17,6 +18,8 @@ use serde::Serialize;
 use super::probe::{Operator, Probe};
 use crate::appliers::FIELD_MANAGER;
 use crate::session::{activity, condition, copied_volumes, status_of, target, user_error};
+
+const LOSS_SHOWN_FOR: jiff::SignedDuration = jiff::SignedDuration::from_hours(24);
 
 #[derive(Debug, Default, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -199,6 +202,11 @@ impl Summary {
         let changes = status.pending_changes.iter().filter(|change| change.field != "spec.recovery.restore");
         for message in changes.filter_map(|change| change.describe_blocked()) {
             summary.warn(&message);
+        }
+        let is_recent =
+            |loss: &&AcceptedLoss| jiff::Timestamp::now().duration_since(loss.time.0) < LOSS_SHOWN_FOR;
+        if let Some(loss) = status.last_loss.as_ref().filter(is_recent) {
+            summary.warn(&format!("Accepted a loss at {:.0}: {}", loss.time.0, loss.message));
         }
         if let Some(error) = samples.iter().find_map(|sample| sample.error.as_ref()) {
             summary.warn(&format!("Cannot check all members from here: {error}"));

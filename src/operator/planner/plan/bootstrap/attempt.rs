@@ -139,6 +139,10 @@ pub(crate) fn bootstrap_status(
         return observed.memory().bootstrap.cloned();
     }
     let attempt = Attempt::of(effective, observed);
+    if plan.has_discarded() {
+        let attempt = i32::try_from(attempt.number.max(1) + 1).unwrap_or(i32::MAX);
+        return Some(Founding { attempt, by: None, leave: Vec::new() });
+    }
     let by = match &attempt.way {
         PeerDiscovery::List => None,
         PeerDiscovery::Token { url } => Some(url.clone()),

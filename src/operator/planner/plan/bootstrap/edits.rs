@@ -19,7 +19,7 @@ pub(super) fn recreate_claims(
 ) -> Option<Plan> {
     // The PVCs record the member names, so each is recreated before the next is deleted, if possible.
     let is_due = |name| observed.volume(name).is_none() && observed.member(name).start_failure.is_none();
-    if attempt.names.iter().any(is_due) {
+    if attempt.names.iter().any(is_due) && effective.spec.storage.medium.is_none() {
         return None;
     }
     let mut ungranted = attempt.names.iter().filter(|name| granted_directory(observed, name).is_none());
@@ -33,7 +33,9 @@ pub(super) fn shrink(effective: &EffectiveSpec, observed: &Observed, attempt: &A
     let runs = |name: &MemberName| observed.pod(name).is_some_and(|pod| pod.state == PodState::Running);
     let starts_over = effective.replicas < names.len()
         && attempt.way == PeerDiscovery::List
-        && assess(observed).volumes().any(|found| found.role.is_active() && found.volume.claim.is_some())
+        && assess(observed).volumes().any(|found| {
+            found.role.is_active() && (found.volume.claim.is_some() || found.volume.is_ephemeral)
+        })
         && !names.iter().all(runs)
         && names.iter().all(|name| granted_directory(observed, name).is_none());
     if !starts_over {

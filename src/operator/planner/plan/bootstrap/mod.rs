@@ -7,6 +7,7 @@ mod attempt;
 mod discovery;
 mod edits;
 mod grant;
+mod lost;
 mod refused;
 mod stranded;
 
@@ -14,17 +15,17 @@ use std::time::Duration;
 
 pub(crate) use attempt::bootstrap_status;
 
-use self::attempt::{Attempt, lost_after_grant};
+use self::attempt::Attempt;
 use super::action::{act, ask, wait};
-use super::{adoption, data, drift, health, safety};
+use super::{adoption, data, drift, ephemeral, health};
 use crate::advice::Advice;
 use crate::assess::assess;
 use crate::effective::EffectiveSpec;
 use crate::hold::{Hold, Scope};
 use crate::import::record;
 use crate::names::MemberName;
-use crate::observed::{BootstrapStage, Observed, PodState, VolumeAnnotations};
-use crate::reason::{Reason, WaitingOn, join_names};
+use crate::observed::{BootstrapStage, MemberPod, Observed, PodState, VolumeAnnotations};
+use crate::reason::{Reason, WaitingOn};
 use crate::step::{Basis, InitialClusterState, Plan, StartOptions, Step};
 use kvorum_api::{ConditionReason, OperationKind};
 use kvorum_core::recovery::Epoch;
@@ -68,7 +69,8 @@ pub(super) fn plan(effective: &EffectiveSpec, observed: &Observed, drifted: &[St
 
 fn form(effective: &EffectiveSpec, observed: &Observed, drifted: &[String]) -> Plan {
     let attempt = Attempt::of(effective, observed);
-    check_blockers(effective, observed, &attempt)
+    lost::plan(observed, &attempt)
+        .or_else(|| refused::plan(effective, observed, &attempt))
         .or_else(|| stop_pods_without_volumes(observed, &attempt))
         .or_else(|| stranded::plan(observed, &attempt))
         .or_else(|| {
@@ -106,26 +108,14 @@ fn grant_if_cleared(observed: &Observed, attempt: &Attempt) -> Option<Plan> {
     }
 }
 
-/// Reports what blocks the bootstrap: a quorum of the volumes was lost after their grants, or a member refuses.
-fn check_blockers(effective: &EffectiveSpec, observed: &Observed, attempt: &Attempt) -> Option<Plan> {
-    let lost = lost_after_grant(observed, &attempt.names);
-    if lost.len() >= safety::quorum(attempt.names.len()) {
-        let detail = format!(
-            "the volume of {} was lost after its bootstrap grant and may have contained data; refusing to bootstrap an \
-             empty cluster",
-            join_names(&lost)
-        );
-        let reason = ConditionReason::FoundingDiskLost;
-        return Some(ask(Hold { reason, detail, advice: Advice::RecreateCluster, scope: Scope::Bootstrap }));
-    }
-    refused::plan(effective, observed, attempt)
-}
-
 /// Stops the Pods if no volume records who the initial members are, because the volumes are gone or were listed too
 /// early. Otherwise members with new names would start as a second set of initial members. Stopping loses no data.
 fn stop_pods_without_volumes(observed: &Observed, attempt: &Attempt) -> Option<Plan> {
     let has_volume = attempt.names.iter().any(|name| observed.volume(name).is_some());
-    let mut running = observed.pods().filter(|(_, pod)| !pod.state.is_terminated()).peekable();
+    let runs = |(name, pod): &(&MemberName, &MemberPod)| {
+        !pod.state.is_terminated() && !assess(observed).is_set_aside(name)
+    };
+    let mut running = observed.pods().filter(runs).peekable();
     if has_volume || running.peek().is_none() || attempt.names.iter().any(|name| observed.pod(name).is_some())
     {
         return None;
@@ -147,9 +137,10 @@ fn stop_pods_without_volumes(observed: &Observed, attempt: &Attempt) -> Option<P
 /// or has the wrong standby mode. Recreating it loses no data.
 fn stop_obsolete(effective: &EffectiveSpec, observed: &Observed, attempt: &Attempt) -> Option<Plan> {
     let is_obsolete = |name: &&MemberName| {
-        is_stuck_and_outdated(effective, observed, name)
+        let cannot_bootstrap = is_stuck_and_outdated(effective, observed, name)
             || attempt.is_of_earlier_attempt(observed, name)
-            || has_wrong_mode(observed, name)
+            || has_wrong_mode(observed, name);
+        cannot_bootstrap && !ephemeral::stop_loses_data(observed, name)
     };
     let is_stopping = |name: &MemberName| observed.pod(name).is_some_and(|pod| pod.state.is_stopping());
     let (stopping, stuck): (Vec<_>, Vec<_>) =
@@ -181,7 +172,8 @@ fn has_wrong_mode(observed: &Observed, name: &MemberName) -> bool {
 
 fn start(effective: &EffectiveSpec, observed: &Observed, attempt: &Attempt) -> Option<Plan> {
     let is_absent = |name: &&MemberName| {
-        observed.pod(name).is_none_or(|pod| pod.state.is_terminated()) || observed.volume(name).is_none()
+        let lacks_volume = observed.volume(name).is_none() && !observed.member(name).is_stopping();
+        observed.pod(name).is_none_or(|pod| pod.state.is_terminated()) || lacks_volume
     };
     let initial_members: Vec<_> = attempt.names.iter().filter(is_absent).collect();
     if initial_members.is_empty() {

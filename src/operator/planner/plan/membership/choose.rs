@@ -8,7 +8,8 @@
 //! 5. Promote the learner, or remove it if it finds no room.
 //! 6. Add a member that `spec.replicas` asks for.
 //! 7. Replace the voter that rule 1 has left. This goes before rule 6 if too few voters are healthy for an addition.
-//! 8. Add the successor of a voter that moves, and then remove that voter.
+//! 8. Add the successor of a voter that moves, and then remove that voter. If an update without PVCs finds no room,
+//!    one of three or more voters is removed first.
 
 use std::cmp::Reverse;
 
@@ -41,6 +42,8 @@ pub(crate) enum Change<'r, 'o> {
     RemoveAtOnce(Failure<'r, 'o>),
     /// Removes a failed voter once its successor has room. Until then it keeps its vote, and may return.
     RemoveOnceSuccessorHasRoom { failed: Failure<'r, 'o>, successor: NewMember },
+    /// Removes an outdated voter, so that its successor gets its room.
+    MakeRoom { member: MemberName, successor: NewMember },
     /// Transfers the leadership away from a member with wrong data, because a new member would copy that data.
     MoveLeader(&'r ListedMember<'o>),
 }
@@ -49,7 +52,9 @@ impl Change<'_, '_> {
     /// Returns the member that this change needs room for.
     pub(crate) fn new_member(&self) -> Option<&NewMember> {
         match self {
-            Self::Add(new) | Self::RemoveOnceSuccessorHasRoom { successor: new, .. } => Some(new),
+            Self::Add(new)
+            | Self::RemoveOnceSuccessorHasRoom { successor: new, .. }
+            | Self::MakeRoom { successor: new, .. } => Some(new),
             _ => None,
         }
     }
@@ -99,7 +104,13 @@ pub(crate) fn choose<'r, 'o>(
         return Some(Change::MoveLeader(leader));
     }
     let is_replacing = migration.is_some() || membership.observed.memory().was_doing(OperationKind::Replace);
-    let operation = if is_replacing { OperationKind::Replace } else { OperationKind::ScaleOut };
+    let is_update =
+        migration.as_ref().is_some_and(|next| matches!(next.reason, Reason::SettingsDiffer { .. }));
+    let operation = match is_replacing {
+        _ if is_update => OperationKind::Roll,
+        true => OperationKind::Replace,
+        false => OperationKind::ScaleOut,
+    };
     if let Some(learner) = membership.learners().next() {
         return Some(promote_or_remove(membership, learner, operation));
     }
@@ -115,7 +126,14 @@ pub(crate) fn choose<'r, 'o>(
     let migration::Migration { member, reason, destination } = migration?;
     if have < target {
         let avoid = destination.unwrap_or_else(|| placement::for_successor(membership, &member.name));
-        return Some(Change::Add(NewMember { reason, operation, avoid, replaces: None }));
+        let successor = NewMember { reason, operation, avoid, replaces: None };
+        let has_spare = membership.voters() >= 3 && membership.healthy_voters() == membership.voters();
+        // A PVC that cannot be bound would not get the voter's room.
+        let takes_room = is_update && has_spare && effective.spec.storage.medium.is_some();
+        return Some(match takes_room && room::is_missing(membership.observed) {
+            true => Change::MakeRoom { member: member.name.clone(), successor },
+            false => Change::Add(successor),
+        });
     }
     Some(Change::Remove { members: vec![member.name.clone()], reason, operation })
 }

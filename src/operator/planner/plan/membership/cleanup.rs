@@ -27,7 +27,7 @@ pub(crate) fn clean_up(
     let observed = membership.observed;
     let operation = |removed: &MemberName| reported_operation(observed, removed, change);
     for (name, pod) in observed.pods() {
-        if is_removed(membership, name) && !pod.state.is_stopping() {
+        if is_removed(membership, name) && !pod.state.is_stopping() && !may_be_reverted_to(observed, name) {
             let reason = Reason::PodWithoutMember { member: name.clone() };
             return Some(act(
                 Step::Stop { member: name.clone(), basis: Basis::NotVoter },
@@ -60,6 +60,11 @@ pub(crate) fn clean_up(
     })
 }
 
+/// Returns whether the restore in progress has set the member aside.
+fn may_be_reverted_to(observed: &Observed, name: &MemberName) -> bool {
+    observed.current_restore().is_some() && assess(observed).is_set_aside(name)
+}
+
 /// Returns whether the name belongs neither to a listed member nor to a reservation.
 fn is_removed(membership: &Membership<'_>, name: &MemberName) -> bool {
     // SRV records can give an initial member any URL. Until its ID is known, it looks like an unmanaged member.
@@ -76,6 +81,10 @@ fn retention(
     name: &MemberName,
     volume: &Volume,
 ) -> Option<RetentionPolicy> {
+    // On the local platform, the directory outlasts its process.
+    if volume.is_ephemeral {
+        return observed.current_restore().is_none().then_some(RetentionPolicy::Delete);
+    }
     let annotations = volume.annotations.as_ref()?;
     let role = assess(observed).role(name)?;
     let predates_recovery = role == VolumeRole::EarlierEpoch;
@@ -101,7 +110,9 @@ fn reported_operation(
 ) -> OperationKind {
     let was_replaced = observed.memory().was_doing(OperationKind::Replace)
         || observed.volume(removed).is_some_and(Volume::is_quarantined);
-    if was_replaced {
+    if observed.member(removed).is_ephemeral() && observed.memory().was_doing(OperationKind::Roll) {
+        OperationKind::Roll
+    } else if was_replaced {
         OperationKind::Replace
     } else if change.is_some_and(Change::is_scale_out) {
         OperationKind::ScaleOut

@@ -39,6 +39,10 @@ enum Cause {
     OutOfService { node: String },
     /// Its volume is bound to a drained node, and its Pod has been evicted.
     Drained { node: String },
+    /// It had no PVC, and its Pod was deleted. That is routine, so no limit applies.
+    PodDeleted,
+    /// It has no PVC and is down, and these new settings may be the fix.
+    Outdated { fields: Vec<String> },
     /// The user has asked to replace a learner or an unhealthy voter.
     Requested,
 }
@@ -49,6 +53,7 @@ impl Failure<'_, '_> {
         matches!(self.cause, Cause::Unreachable { .. } | Cause::OutOfService { .. } | Cause::Drained { .. })
             && !self.member.listed.learner
             && !self.is_requested
+            && !self.member.record.is_ephemeral()
     }
 
     /// Returns whether clients may still use the member. A damaged member can serve, and a member that the user asked
@@ -74,6 +79,8 @@ impl Failure<'_, '_> {
                 why: format!("its volume is bound to node {node}, which is out of service"),
             },
             Cause::Drained { node } => Reason::NodeDrained { member, node: node.clone() },
+            Cause::PodDeleted => Reason::PodDeleted { member },
+            Cause::Outdated { fields } => Reason::SettingsDiffer { member, fields: fields.clone() },
             Cause::Requested => Reason::ReplacementRequested { member },
         }
     }
@@ -129,7 +136,11 @@ fn find_cause(
     is_requested: bool,
 ) -> Option<Cause> {
     let observed = membership.observed;
+    let is_deleted = member.volume.is_none() && member.pod.is_none_or(|pod| pod.state.is_stopping());
     match health::classify(membership, member) {
+        Health::VolumeLost { .. } if is_deleted && observed.has_ephemeral_members() => {
+            Some(Cause::PodDeleted)
+        }
         Health::VolumeLost { detail } | Health::Corrupt { detail } => Some(Cause::Data { detail }),
         Health::NodeGone { node } => {
             Some(Cause::Data { detail: format!("its volume is bound to node {node}, which is gone") })
@@ -137,6 +148,11 @@ fn find_cause(
         // An unmanaged member means that the user is changing the membership too, so a member that may return stays.
         _ if !membership.unmanaged.is_empty() => None,
         _ if is_requested && must_leave_first(membership, member) => Some(Cause::Requested),
+        Health::Unreachable { .. } | Health::Restarting
+            if let Some(fields) = outdated_and_down(effective, membership, member) =>
+        {
+            Some(Cause::Outdated { fields })
+        }
         Health::Unreachable { since } => {
             (observed.now >= health::failure_time(observed, since)).then_some(Cause::Unreachable { since })
         }
@@ -156,6 +172,20 @@ fn find_cause(
         // Only the user may discard this data.
         Health::Copied => None,
     }
+}
+
+/// Returns the outdated fields of a voter that only a replacement can give them, if it has been down for longer than a
+/// restart takes.
+fn outdated_and_down(
+    effective: &EffectiveSpec,
+    membership: &Membership<'_>,
+    member: &ListedMember<'_>,
+) -> Option<Vec<String>> {
+    let observed = membership.observed;
+    let is_down = !membership.has_link(member.listed.id)
+        && health::is_down_for(observed, member, health::RESTARTED_WITHIN + observed.read_time());
+    let fields = (member.record.is_ephemeral() && is_down).then(|| member.outdated(&effective.settings))?;
+    (!fields.is_empty()).then_some(fields)
 }
 
 /// Returns whether a member that the user asked to replace must be removed before its successor is added: it is a

@@ -4,7 +4,8 @@
 //!
 //! 1. The user has asked to replace it.
 //! 2. Its volume is bound to a node that is being drained, and `spec.replacement.onDrain` is `Migrate`.
-//! 3. `spec.storage` asks for another storage class or a smaller volume.
+//!    A voter without a PVC always moves then. Among fewer than three, a cordon is enough, because no drain may evict it.
+//! 3. `spec.storage` asks for another storage class or a smaller volume, or it has no PVC and its Pod is outdated.
 //! 4. It shares its node or zone with too many voters, and `spec.replacement.rebalance` is on.
 
 use std::cmp::Reverse;
@@ -43,7 +44,7 @@ pub(super) fn next<'r, 'o>(
 ) -> Option<Migration<'r, 'o>> {
     let required = requested(membership)
         .or_else(|| on_drained_node(effective, membership))
-        .or_else(|| on_outdated_claim(effective, membership));
+        .or_else(|| on_outdated_volume(effective, membership));
     if let Some((member, reason)) = required {
         return Some(Migration { member, reason, destination: None });
     }
@@ -62,28 +63,36 @@ fn on_drained_node<'r, 'o>(
     effective: &EffectiveSpec,
     membership: &'r Membership<'o>,
 ) -> Option<(&'r ListedMember<'o>, Reason)> {
-    if effective.spec.replacement.on_drain != OnDrain::Migrate {
-        return None;
-    }
-    membership.managed_voters().filter(|voter| voter.healthy()).find_map(|voter| {
-        let node = health::draining_node(membership, voter)?.to_owned();
-        Some((voter, Reason::NodeDrained { member: voter.name.clone(), node }))
+    let migrates = effective.spec.replacement.on_drain == OnDrain::Migrate;
+    let movable = membership.managed_voters().filter(|voter| migrates || voter.record.is_ephemeral());
+    movable.filter(|voter| voter.healthy()).find_map(|voter| {
+        let member = voter.name.clone();
+        if let Some(node) = health::draining_node(membership, voter) {
+            return Some((voter, Reason::NodeDrained { member, node: node.to_owned() }));
+        }
+        let node = health::cordoned_node(membership, voter)?.to_owned();
+        (voter.record.is_ephemeral() && effective.replicas < 3)
+            .then_some((voter, Reason::NodeCordoned { member, node }))
     })
 }
 
-/// Returns the next voter to move to the storage class or the smaller size in the spec. A voter that is down goes
-/// first, and the leader goes last.
+/// Returns the next voter to move to the storage class, the smaller size or the settings in the spec. A voter that is
+/// down goes first, and the leader goes last.
 ///
 /// The successor's node is chosen for one particular voter, so the choice must survive a restart or an election. The
 /// quarantine annotation on that voter's PVC records it.
-fn on_outdated_claim<'r, 'o>(
+fn on_outdated_volume<'r, 'o>(
     effective: &EffectiveSpec,
     membership: &'r Membership<'o>,
 ) -> Option<(&'r ListedMember<'o>, Reason)> {
     let observed = membership.observed;
     let outdated = membership.managed_voters().filter_map(|voter| {
-        let claim = voter.volume?.claim.as_ref()?;
         let member = voter.name.clone();
+        if voter.record.is_ephemeral() {
+            let fields = voter.outdated(&effective.settings);
+            return (!fields.is_empty()).then_some((voter, Reason::SettingsDiffer { member, fields }));
+        }
+        let claim = voter.volume?.claim.as_ref()?;
         if resize::is_too_large(observed, claim) && resize::shrink_blocker(observed).is_none() {
             return Some((voter, Reason::VolumeTooLarge { member, size: effective.claim_size().to_owned() }));
         }

@@ -27,6 +27,8 @@
 //! | The user asks to replace it, and it is down | After 10 seconds, or the timeout if it has restarted since |
 //! | The user asks to replace it, and it is healthy | Once the successor is a voter |
 //! | It moves off a draining node, or for `spec.storage` or `rebalance` | Once the successor is a voter |
+//! | It has no PVC, and its Pod is outdated | Once the successor is a voter, or lacks room. After 30 seconds if it is down |
+//! | It has no PVC, and has failed in any of these ways | At once, because only that frees its room |
 //!
 //! The timeout is `unhealthyAfterSeconds`, or the time that a member needs to read a large store. The settings named here
 //! are fields of `spec.replacement`. A failed learner, or a failed voter in excess of `spec.replicas`, waits for no
@@ -67,7 +69,7 @@ pub(super) use self::cleanup::clean_up;
 pub(super) use self::failure::{wait_for_rate_limit, wait_for_return};
 pub(crate) use self::migration::{is_move_stuck, misplaced_member};
 pub(super) use self::room::{
-    Turn, delete_reservation_pod, delete_waiting_pod, next_turn, successor_needs_quota,
+    Turn, delete_reservation_pod, delete_waiting_pod, is_overdue, next_turn, successor_needs_quota,
 };
 pub(super) use self::steps::transfer_leadership;
 
@@ -115,6 +117,10 @@ pub(super) fn advance(
         Change::Remove { members, reason, operation } => {
             Progress::Active(steps::remove_gracefully(membership, members, reason.clone(), *operation))
         }
+        Change::MakeRoom { member, successor } => {
+            let (reason, leaving) = (successor.reason.clone(), std::slice::from_ref(member));
+            Progress::Active(steps::remove_gracefully(membership, leaving, reason, successor.operation))
+        }
         Change::MoveLeader(leader) => {
             Progress::Active(transfer_leadership(membership, leader, &[], OperationKind::Replace))
         }
@@ -152,6 +158,7 @@ fn with_room(
 pub(super) fn leaving_voters(effective: &EffectiveSpec, membership: &Membership<'_>) -> BTreeSet<MemberName> {
     let members = match choose(effective, membership) {
         Some(Change::Remove { members, .. }) => members,
+        Some(Change::MakeRoom { member, .. }) => vec![member],
         Some(Change::RemoveAtOnce(failed)) if failed.may_have_clients() => vec![failed.member.name.clone()],
         _ => Vec::new(),
     };

@@ -123,9 +123,17 @@ fn is_placed(observed: &Observed, name: &MemberName) -> bool {
 }
 
 /// Returns whether the Pod has waited for a node or a volume for longer than usual.
-pub(super) fn is_overdue(observed: &Observed, name: &MemberName) -> bool {
+pub(crate) fn is_overdue(observed: &Observed, name: &MemberName) -> bool {
     let pod = observed.pod(name).filter(|pod| pod.state.is_starting());
     pod.is_some_and(|pod| pod.is_older(observed.now, PLACED_WITHIN)) && !is_placed(observed, name)
+}
+
+/// Returns whether the next member has waited for a node for longer than usual, or exceeds a ResourceQuota.
+pub(super) fn is_missing(observed: &Observed) -> bool {
+    match reservation(observed) {
+        Some(name) => is_overdue(observed, name),
+        None => observed.lacks_quota(&observed.member_name(observed.next_ordinal())),
+    }
 }
 
 /// Returns why the member's Pod or PVC could not be created.

@@ -1,17 +1,20 @@
-//! Decides whether a plan may run: by `spec.recovery.policy` if it is lossless, and otherwise by confirmation of its ID.
+//! Decides whether a plan may run: by `spec.recovery.policy` if it is lossless or a loss is accepted, and otherwise by
+//! confirmation of its ID.
 
 use jiff::{SignedDuration, Timestamp};
-use kvorum_api::{NewerSource, RecoveryPolicy};
+use kvorum_api::{NewerSource, OperationKind, RecoveryPolicy};
 use kvorum_core::recovery::{self, Verdict};
 
 use super::backups::compare_with_backups;
 use super::classify::Members;
 use super::fence::fence;
-use super::stage::wait_at;
+use super::loss::{Newer, newer_source};
+use super::stage::{recovery_reason, wait_at};
 use crate::advice::Advice;
 use crate::effective::EffectiveSpec;
 use crate::observed::Observed;
-use crate::reason::RecoveryStage;
+use crate::plan::action::wait;
+use crate::reason::{RecoveryStage, WaitingOn};
 use crate::step::Plan;
 
 /// The span over which `spec.recovery.maxAutomaticPerHour` counts.
@@ -29,10 +32,13 @@ pub(super) fn approve(
         return wait_at(members, RecoveryStage::Manual, advice.into(), Some(plan));
     }
     let confirmed = observed.confirmed.plan.as_deref() == Some(plan.id.as_str());
+    if observed.accepts_loss() && !confirmed {
+        return accept_loss(observed, members, plan);
+    }
     let newer_backup =
         compare_with_backups(observed, &plan).filter(|compared| compared.newer == NewerSource::Backup);
     // A newer backup disproves the verdict, as it would after a disk has dropped synced writes.
-    let is_automatic = policy == RecoveryPolicy::Automatic
+    let is_automatic = policy != RecoveryPolicy::Confirm
         && plan.verdict == Verdict::Lossless
         && newer_backup.is_none()
         && !observed.is_fenced();
@@ -51,6 +57,25 @@ pub(super) fn approve(
         return wait_at(members, RecoveryStage::Planned, advice.into(), Some(plan));
     }
     fence(observed, members, plan, !confirmed)
+}
+
+fn accept_loss(observed: &Observed, members: &Members<'_>, plan: recovery::Plan) -> Plan {
+    match newer_source(observed, &plan) {
+        Newer::Survivor => fence(observed, members, plan, true),
+        Newer::Pending => wait_at(members, RecoveryStage::Verifying, WaitingOn::Stores, Some(plan)),
+        Newer::Backup => {
+            let reason = recovery_reason(members, RecoveryStage::Restoring, Some(plan));
+            wait(reason, None, Some(OperationKind::Recover), None)
+        }
+        Newer::Unknown(cause) => {
+            let source = &plan.source.name;
+            let caveat = format!(
+                "a backup may be newer than {source}, but {cause:.600}; to recover from {source} anyway"
+            );
+            let advice = Advice::ConfirmRecovery { plan: plan.id.to_string(), caveat: Some(caveat) };
+            wait_at(members, RecoveryStage::Planned, advice.into(), Some(plan))
+        }
+    }
 }
 
 /// Returns whether `spec.recovery.maxAutomaticPerHour` allows another recovery.

@@ -26,7 +26,7 @@ pub(crate) fn compare_with_backups(observed: &Observed, plan: &recovery::Plan) -
                 format!("a backup {verb} newer than {survivor}; to restore that instead, {advice}"),
             )
         }
-        (Backups::None, _) => return None,
+        (Backups::None | Backups::Other { .. }, _) => return None,
         (Backups::Unreadable(error), _) => {
             (NewerSource::Unknown, None, format!("a backup may be newer than {survivor}: cannot {error}"))
         }

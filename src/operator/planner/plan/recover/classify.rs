@@ -257,6 +257,7 @@ impl<'a> Members<'a> {
             epoch: observed.epoch(),
             later: later(survivors, observed),
             refused: self.refused(observed),
+            seen_revision: observed.memory().revision_floor.unwrap_or_default(),
             not_below: last
                 .map(|last| LogId { term: Term(number(last.term)), index: LogIndex(number(last.index)) }),
         }
@@ -376,6 +377,8 @@ fn classified<'a>(
         let fate = match &name {
             Some(name) => fate(effective, observed, name, &id),
             None if treated_as_lost(effective, &display_name) => Fate::TreatedAsLost,
+            // Only a log lists it, so the operator has no volume to recover from.
+            None if !votes && observed.accepts_loss() => Fate::Lost,
             None => Fate::Unknown,
         };
         Classified { name, display_name, id, votes, fate }
@@ -453,11 +456,16 @@ pub(super) struct Window {
     pub(super) end: Timestamp,
 }
 
+/// Members that are lost before they have a cluster ID get no window, because no quorum could return.
+pub(crate) fn detection_window_end(observed: &Observed) -> Timestamp {
+    if observed.cluster_id().is_some() { Window::of(observed).end } else { observed.now }
+}
+
 impl Window {
-    pub(super) fn of(effective: &EffectiveSpec, observed: &Observed) -> Self {
+    pub(super) fn of(observed: &Observed) -> Self {
         let since = observed.memory().recovery.and_then(|status| status.since.as_ref());
         let since = since.map_or(observed.now, |since| since.0);
-        let length = SignedDuration::from_secs(effective.spec.recovery.detection_window_seconds.into());
+        let length = SignedDuration::from_secs(observed.spec.recovery.detection_window_seconds.into());
         let after = |span| since.saturating_add(span).unwrap_or(Timestamp::MAX);
         Self { half: after(length / 2), end: after(length) }
     }

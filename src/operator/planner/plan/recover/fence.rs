@@ -9,6 +9,7 @@ use crate::advice::Advice;
 use crate::names::MemberName;
 use crate::observed::{MemberPod, Observed, Response};
 use crate::plan::action::act;
+use crate::plan::ephemeral;
 use crate::plan::safety::quorum;
 use crate::reason::RecoveryStage;
 use crate::step::{Basis, Plan, Step};
@@ -30,15 +31,19 @@ pub(super) fn fence(
         return wait_at(members, RecoveryStage::Planned, wait_for_saved_source(&source), Some(plan));
     }
     let unfenced: Vec<_> = members.voters().filter(|voter| may_vote(observed, voter)).collect();
-    let stoppable = |voter: &&&Classified<'_>| {
-        let name = voter.name.as_ref().filter(|name| !is_terminating(observed, name));
-        let pod = name.and_then(|name| observed.pod(name));
-        pod.is_some_and(|pod| !pod.state.is_stopping())
-    };
-    let fencing = |plan| recovery_reason(members, RecoveryStage::Fencing, Some(plan));
-    if let Some(name) = unfenced.iter().find(stoppable).and_then(|voter| voter.name.clone()) {
-        let stop = Step::Stop { member: name.clone(), basis: Basis::NoQuorum };
-        return act(stop, fencing(plan), OperationKind::Recover, Some(&name));
+    let mut steps = unfenced.iter().filter_map(|voter| {
+        let name = voter.name.as_ref().filter(|name| !is_terminating(observed, name))?;
+        let pod = observed.pod(name).filter(|pod| !pod.state.is_stopping())?;
+        let step = match ephemeral::stop_loses_data(observed, name) {
+            true if pod.is_inspect_only => None,
+            true => ephemeral::restart(observed, name, true),
+            false => Some(Step::Stop { member: name.clone(), basis: Basis::NoQuorum }),
+        };
+        Some((name, step?))
+    });
+    if let Some((name, step)) = steps.next() {
+        let reason = recovery_reason(members, RecoveryStage::Fencing, Some(plan));
+        return act(step, reason, OperationKind::Recover, Some(name));
     }
     if unfenced.len() >= quorum(members.voters().count()) {
         let names: Vec<_> = unfenced.iter().map(|voter| voter.display_name.clone()).collect();
@@ -48,8 +53,9 @@ pub(super) fn fence(
         return wait_at(members, RecoveryStage::Fencing, advice.into(), Some(plan));
     }
     let reason = recovery_reason(members, RecoveryStage::Begun { automatic }, Some(plan));
+    let stop = Step::Stop { member: source.clone(), basis: Basis::NoQuorum };
     act(
-        Step::Stop { member: source.clone(), basis: Basis::NoQuorum },
+        ephemeral::restart(observed, &source, true).unwrap_or(stop),
         reason,
         OperationKind::Recover,
         Some(&source),
@@ -60,6 +66,9 @@ pub(super) fn fence(
 fn may_vote(observed: &Observed, voter: &Classified<'_>) -> bool {
     // Only the user can know that an unmanaged member is gone.
     let Some(name) = &voter.name else { return voter.fate != Fate::TreatedAsLost };
+    if observed.member(name).is_ephemeral() && observed.pod(name).is_some() {
+        return !ephemeral::is_held(observed, name);
+    }
     // These members report that they do not vote.
     let does_not_vote = match observed.response(name) {
         Some(Response::Held { .. } | Response::Unusable { .. }) => true,

@@ -8,7 +8,7 @@ use super::stage::{recovery_reason, wait_at};
 use crate::effective::EffectiveSpec;
 use crate::observed::{MemberPod, Observed, PodState};
 use crate::plan::action::act;
-use crate::plan::start_options;
+use crate::plan::{ephemeral, start_options};
 use crate::reason::{RecoveryStage, WaitingOn};
 use crate::step::{Basis, Plan, StartOptions, Step};
 
@@ -43,7 +43,11 @@ pub(super) fn inspect(
         let reason = || recovery_reason(members, RecoveryStage::Holding, None);
         // Outdated settings may keep an inspection from starting.
         let must_restart = |pod: &MemberPod| {
-            if pod.is_inspect_only { pod.settings != effective.settings } else { !is_manual }
+            if pod.is_inspect_only {
+                pod.settings != effective.settings && !volume.is_ephemeral
+            } else {
+                !is_manual
+            }
         };
         match observed.pod(name) {
             Some(pod) if pod.state.is_stopping() => pending.push(name.clone()),
@@ -60,7 +64,8 @@ pub(super) fn inspect(
             }
             Some(pod) if must_restart(pod) => {
                 let stop = Step::Stop { member: name.clone(), basis: Basis::NoQuorum };
-                return Some(act(stop, reason(), OperationKind::Recover, Some(name)));
+                let step = ephemeral::restart(observed, name, true).unwrap_or(stop);
+                return Some(act(step, reason(), OperationKind::Recover, Some(name)));
             }
             Some(_) if keeps_waiting => pending.push(name.clone()),
             Some(_) => {}

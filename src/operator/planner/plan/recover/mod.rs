@@ -20,6 +20,7 @@
 //! All earlier stages are recomputed in each reconcile, so a quorum that returns cancels them.
 //!
 //! Copied volumes, and volumes that cannot be adopted, skip the first stage. If no volume is left, [`discard`] applies.
+//! With `AcceptLoss`, [`loss`] takes the place of both confirmations.
 //! If the user recovers with kvorumctl, the operator continues with the volume that has the later epoch.
 
 mod backups;
@@ -27,6 +28,7 @@ mod rebuild;
 mod fence;
 mod approve;
 mod inspect;
+mod loss;
 mod revive;
 mod classify;
 mod record;
@@ -34,6 +36,8 @@ mod stage;
 mod stalled;
 
 pub(crate) use self::backups::compare_with_backups;
+pub(crate) use self::classify::detection_window_end;
+pub(super) use self::loss::without_survivor;
 pub use self::record::record_guard;
 pub(crate) use self::record::{record, record_change, withdraw_proof};
 pub(super) use self::stalled::explain;
@@ -43,6 +47,7 @@ use self::stage::wait_at;
 use super::action::ask;
 use super::{discard, restart};
 use crate::advice::Advice;
+use crate::assess::assess;
 use crate::effective::EffectiveSpec;
 use crate::hold::{Hold, Scope};
 use crate::import::kubectl::confirm_empty;
@@ -61,10 +66,14 @@ pub(super) fn plan(effective: &EffectiveSpec, observed: &Observed) -> Plan {
     let is_bootstrapping = observed.memory().was_doing(OperationKind::Form);
     // The user may also discard a volume that is partly readable.
     let is_intact = !members.all.is_empty() && !members.all_lost();
-    if members.nothing_left() || (!is_intact && observed.is_data_loss_confirmed()) {
-        return discard_if_confirmed(observed, &members);
+    // Without PVCs, nothing may be left to name the members of a cluster that was lost before its first member list.
+    let has_vanished =
+        observed.accepts_loss() && members.all.is_empty() && assess(observed).in_use().next().is_none();
+    if members.nothing_left() || has_vanished || (!is_intact && observed.is_data_loss_confirmed()) {
+        return without_data(observed, &members);
     }
-    if members.all.is_empty() || (is_bootstrapping && !observed.is_fenced()) {
+    let may_elect = !observed.accepts_loss() || members.quorum_may_return();
+    if members.all.is_empty() || (is_bootstrapping && may_elect && !observed.is_fenced()) {
         return restart::without_list(effective, observed);
     }
 
@@ -75,7 +84,7 @@ pub(super) fn plan(effective: &EffectiveSpec, observed: &Observed) -> Plan {
     if observed.too_old().next().is_some() {
         return restart::without_list(effective, observed);
     }
-    let Window { half, end } = Window::of(effective, observed);
+    let Window { half, end } = Window::of(observed);
     let is_manual = effective.spec.recovery.policy == RecoveryPolicy::Manual;
     if is_manual && observed.now >= end {
         // A member that the user has recovered starts like any other.
@@ -112,9 +121,18 @@ pub(super) fn plan(effective: &EffectiveSpec, observed: &Observed) -> Plan {
     }
 }
 
-/// An empty cluster starts only if the user confirms the ID of the lost one.
-fn discard_if_confirmed(observed: &Observed, members: &Members<'_>) -> Plan {
-    if observed.is_data_loss_confirmed()
+/// Without `AcceptLoss`, an empty cluster starts only if the user confirms the ID of the lost one.
+fn without_data(observed: &Observed, members: &Members<'_>) -> Plan {
+    let (lost, voters) = (members.lost(), members.voters().count());
+    let is_standby_lost = observed.accepts_loss() && observed.awaits_import();
+    let mut outcome = "refusing to bootstrap an empty cluster".to_owned();
+    if observed.accepts_loss() && !is_standby_lost {
+        match without_survivor(observed, lost.clone(), voters) {
+            Ok(plan) => return plan,
+            Err(cause) => outcome = format!("neither restoring nor starting empty, because {cause}"),
+        }
+    }
+    if (observed.is_data_loss_confirmed() || is_standby_lost)
         && let Some(plan) = discard::plan(observed, true)
     {
         return plan;
@@ -123,10 +141,8 @@ fn discard_if_confirmed(observed: &Observed, members: &Members<'_>) -> Plan {
         return wait_at(members, RecoveryStage::Suspected, WaitingOn::Responses, None);
     }
     let detail = format!(
-        "data lost: the volumes of {} are missing, empty or corrupt (cluster size {}); refusing to bootstrap an empty \
-         cluster",
-        members.lost().join(", "),
-        members.voters().count()
+        "data lost: the volumes of {} are missing, empty or corrupt (cluster size {voters}); {outcome}",
+        lost.join(", ")
     );
     let advice = Advice::RestoreOrDiscard {
         restore: backups::restore_advice(observed),

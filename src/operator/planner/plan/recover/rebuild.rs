@@ -3,12 +3,13 @@
 use kvorum_api::{OperationKind, RecoveryPlan};
 use kvorum_core::recovery::Token;
 
+use super::classify::response_timeout;
 use super::stage::{is_terminating, wait_for_saved_source};
 use crate::advice::Advice;
 use crate::assess::assess;
 use crate::effective::EffectiveSpec;
 use crate::names::MemberName;
-use crate::observed::{BootstrapStage, Observed, PodState, Response, Volume, VolumeAnnotations};
+use crate::observed::{BootstrapStage, MemberPod, Observed, PodState, Response, Volume, VolumeAnnotations};
 use crate::plan::action::{act, wait};
 use crate::plan::start_options;
 use crate::reason::{Halt, Reason, RecoveryStage, WaitingOn};
@@ -32,7 +33,10 @@ pub(super) fn started_plan(observed: &Observed) -> Option<(&RecoveryPlan, Member
         Some(Response::Held { refused: None, .. } | Response::TooOld { .. } | Response::Running(_))
         | None => false,
     };
-    (plan.begun.is_some() && !refuses).then_some((plan, source))
+    // Until it has restarted in its Pod, it repeats its earlier response.
+    let may_be_stale = volume.is_ephemeral
+        && observed.now.duration_since(plan.begun.as_ref()?.0) < response_timeout(observed);
+    (plan.begun.is_some() && (!refuses || may_be_stale)).then_some((plan, source))
 }
 
 /// Starts the source with its token. Repeating this is harmless.
@@ -57,16 +61,32 @@ pub(super) fn rebuild(
         let advice = Advice::ReturnSource { member: source.clone(), node: node.to_owned() };
         return wait(reason, Some(advice.into()), Some(kind), Some(source));
     }
+    let is_ephemeral = observed.member(source).is_ephemeral();
+    let is_outdated = |pod: &MemberPod| pod.settings != effective.settings && !is_ephemeral;
+    let start = |to_step: fn(StartOptions) -> Step| match start_options(effective, observed, plan, source) {
+        Some(start_options) => act(to_step(start_options), reason.clone(), kind, Some(source)),
+        None => {
+            let advice = Advice::RemovePlan { token: plan.token.clone() };
+            wait(reason.clone(), Some(advice.into()), Some(kind), Some(source))
+        }
+    };
     match observed.pod(source) {
         Some(pod) if pod.state.is_stopping() => {
             let waiting_on = WaitingOn::Stopping { members: vec![source.clone()] };
             wait(reason, Some(waiting_on), Some(kind), Some(source))
         }
+        Some(pod) if (pod.is_inspect_only || !source_has_token) && is_ephemeral => {
+            start(|StartOptions { member, annotations, .. }| Step::Restart {
+                member,
+                hold: false,
+                annotations: Box::new(annotations),
+            })
+        }
         Some(pod) if pod.is_inspect_only || !source_has_token => stop(reason),
         Some(pod) if matches!(pod.state, PodState::Running) => {
             let waiting_on = match observed.response(source) {
                 // The old settings may be the cause.
-                None | Some(Response::TooOld { .. }) if pod.settings != effective.settings => {
+                None | Some(Response::TooOld { .. }) if is_outdated(pod) => {
                     return stop(reason);
                 }
                 Some(Response::TooOld { needs }) => Halt::TooOld { needs: needs.clone() }.manual_action(),
@@ -75,7 +95,7 @@ pub(super) fn rebuild(
             wait(reason, waiting_on, Some(kind), Some(source))
         }
         Some(pod) if !pod.state.is_terminated() => {
-            if pod.settings != effective.settings {
+            if is_outdated(pod) {
                 return stop(reason);
             }
             let detail = match &pod.state {
@@ -85,13 +105,7 @@ pub(super) fn rebuild(
             let waiting_on = WaitingOn::Pod { member: source.clone(), detail };
             wait(reason, Some(waiting_on), Some(kind), Some(source))
         }
-        _ => match start_options(effective, observed, plan, source) {
-            Some(start_options) => act(Step::Start(start_options), reason, kind, Some(source)),
-            None => {
-                let advice = Advice::RemovePlan { token: plan.token.clone() };
-                wait(reason, Some(advice.into()), Some(kind), Some(source))
-            }
-        },
+        _ => start(Step::Start),
     }
 }
 

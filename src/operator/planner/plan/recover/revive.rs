@@ -5,9 +5,10 @@ use kvorum_api::OperationKind;
 use super::classify::{Fate, Members};
 use super::stage::{is_terminating, wait_at, wait_for_saved_source};
 use crate::effective::EffectiveSpec;
-use crate::observed::Observed;
+use crate::names::MemberName;
+use crate::observed::{Observed, Response};
 use crate::plan::action::{act, wait};
-use crate::plan::restart;
+use crate::plan::{ephemeral, restart};
 use crate::reason::{Reason, RecoveryStage};
 use crate::step::{Basis, Plan, Step};
 
@@ -15,8 +16,9 @@ use crate::step::{Basis, Plan, Step};
 pub(super) fn revive(effective: &EffectiveSpec, observed: &Observed, members: &Members<'_>) -> Plan {
     if members.quorum_is_present() {
         let inspected = members.all.iter().filter(|member| matches!(member.fate, Fate::Held(_)));
-        let inspected = inspected.filter_map(|member| member.name.clone());
-        if let Some(name) = inspected.min_by_key(|name| is_terminating(observed, name)) {
+        let inspected = inspected
+            .filter_map(|member| Some((member.name.clone()?, release(observed, member.name.as_ref()?)?)));
+        if let Some((name, step)) = inspected.min_by_key(|(name, _)| is_terminating(observed, name)) {
             let reason = Reason::EndInspection { member: name.clone() };
             if is_terminating(observed, &name) {
                 return wait(
@@ -26,8 +28,7 @@ pub(super) fn revive(effective: &EffectiveSpec, observed: &Observed, members: &M
                     Some(&name),
                 );
             }
-            let stop = Step::Stop { member: name.clone(), basis: Basis::NoQuorum };
-            return act(stop, reason, OperationKind::Restore, Some(&name));
+            return act(step, reason, OperationKind::Restore, Some(&name));
         }
     }
     let plan = restart::without_list(effective, observed);
@@ -42,4 +43,15 @@ pub(super) fn revive(effective: &EffectiveSpec, observed: &Observed, members: &M
     }
     let advice = members.ask_for_unknown(observed, String::new());
     wait_at(members, RecoveryStage::Unknown { members: unknown }, advice.into(), None)
+}
+
+/// Returns the step that ends the inspection, or `None` while the member has yet to restart in its Pod. A member that
+/// has refused a token restarts only for another mode, so it is held first.
+fn release(observed: &Observed, name: &MemberName) -> Option<Step> {
+    if !observed.member(name).is_ephemeral() {
+        return Some(Step::Stop { member: name.clone(), basis: Basis::NoQuorum });
+    }
+    let hold = matches!(observed.response(name), Some(Response::Held { refused: Some(_), .. }));
+    ephemeral::restart(observed, name, hold)
+        .filter(|_| observed.pod(name).is_some_and(|pod| pod.is_inspect_only != hold))
 }

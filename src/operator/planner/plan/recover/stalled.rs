@@ -9,8 +9,7 @@ use crate::step::{Plan, Step};
 
 /// Replaces an overdue wait for members with the manual action that ends it.
 pub(crate) fn explain(effective: &EffectiveSpec, observed: &Observed, plan: Plan) -> Plan {
-    let is_overdue =
-        observed.now.duration_since(Window::of(effective, observed).end) >= response_timeout(observed);
+    let is_overdue = observed.now.duration_since(Window::of(observed).end) >= response_timeout(observed);
     if plan.step != Step::Nothing || !is_overdue {
         return plan;
     }

@@ -6,6 +6,7 @@
 
 mod expand;
 mod long;
+mod losses;
 mod moves;
 mod search;
 mod site;

@@ -16,6 +16,7 @@ mod feature_level;
 mod halt;
 mod hibernate;
 mod large;
+mod losses;
 mod meddled;
 mod model;
 mod nodes;

@@ -1,10 +1,12 @@
 //! A model of the planner's environment: the platform, the volumes and the servers. The servers enforce strict
 //! reconfiguration checks, and the model asserts its invariants at every step.
 
+mod ephemeral;
 mod export;
 mod key;
 mod logs;
 mod look;
+pub(super) mod loss;
 mod lost;
 mod faults;
 mod reconcile;
@@ -105,6 +107,8 @@ pub(super) struct World {
     pub(super) nodes: BTreeMap<MemberName, Node>,
     pub(super) site: Option<Site>,
     pub(super) policy: Option<Box<Policy>>,
+    /// The budget's `minAvailable`, if the operator has to apply it. Otherwise it is always up to date.
+    applied_budget: Option<u32>,
     /// Why the operator cannot read nodes.
     pub(super) nodes_error: Option<String>,
     /// Members that never catch up.
@@ -192,6 +196,7 @@ pub(super) struct WorldVolume {
     /// Whether the PVC has `annotations`. A hand-made one does not.
     pub(super) is_annotated: bool,
     pub(super) requested_bytes: u64,
+    is_ephemeral: bool,
     /// The ID of the member whose data it contains.
     data: Option<MemberId>,
     /// Changes when the volume is wiped.
@@ -212,6 +217,8 @@ pub(super) struct WorldPod {
     pub(super) created: Option<jiff::Timestamp>,
     pub(super) settings: Settings,
     pub(super) holds: bool,
+    /// What its annotation says. A member without a PVC follows that when it restarts.
+    pub(super) is_asked_to_hold: bool,
     token: Option<String>,
     /// The member has rejected its recovery token, and runs only to report that.
     has_rejected_token: bool,
@@ -260,6 +267,7 @@ impl World {
             nodes: BTreeMap::new(),
             site: None,
             policy: None,
+            applied_budget: None,
             nodes_error: None,
             slow: BTreeSet::new(),
             stuck: BTreeSet::new(),
@@ -464,6 +472,11 @@ impl World {
         if self.site.is_some() && self.pending_pods().contains(&member) {
             return self.schedule(member);
         }
+        if self.needs_restart(member) {
+            self.record(|| format!("{member} restarts in its Pod"));
+            self.restart_server(member);
+            return true;
+        }
         let can_run = self.can_run(member);
         let is_broken = self.pods.get(member).is_some_and(|pod| self.is_broken(pod));
         let is_too_old = self.pods.get(member).is_some_and(|pod| self.is_too_old(pod));
@@ -563,6 +576,7 @@ impl World {
         let initial_members = self.pods.iter().filter(|(name, pod)| {
             pod.initial_cluster_state == InitialClusterState::New
                 && pod.state == PodState::Running
+                && !pod.is_asked_to_hold
                 && self.data(name).is_none()
         });
         let initial_members: Vec<_> =
@@ -573,7 +587,7 @@ impl World {
         };
         let are_all_ready =
             initial_members.iter().all(|(name, count)| *count == initial_members.len() && is_ready(name));
-        if !are_all_ready {
+        if !are_all_ready || initial_members.is_empty() {
             return false;
         }
         if self.confirmed.empty.as_deref() == Some(self.cluster.to_string().as_str()) {
@@ -617,6 +631,7 @@ impl World {
 
     /// If the leader is gone and there is a quorum, elects the first serving voter with the most up-to-date log.
     fn elect(&mut self) {
+        self.end_ephemeral_volumes();
         let can_lead = |listed: &Listed| !listed.learner && self.serves(listed);
         let stays = self.list.iter().any(|listed| Some(listed.id) == self.leader && can_lead(listed));
         let last = |listed: &Listed| {

@@ -8,6 +8,7 @@ use k8s_openapi::api::storage::v1::StorageClass;
 use kube::api::ListParams;
 use kvorum_planner::effective::EffectiveSpec;
 use kvorum_planner::import::{Admission, JobRequest};
+use kvorum_planner::limits::ephemeral_bytes;
 use kvorum_planner::observed::Observed;
 use kvorum_planner::plan::new_member_options;
 use kvorum_planner::step::StartOptions;
@@ -36,7 +37,8 @@ impl Kubernetes {
         };
         let start_options = new_member_options(&effective, observed);
         let rejection = self.reject_new_members(&effective, &start_options, helper, found).await?;
-        let size = bytes(&effective.spec.storage.size).unwrap_or_default();
+        let size =
+            ephemeral_bytes(&effective.spec).or(bytes(&effective.spec.storage.size)).unwrap_or_default();
         let quota = objects::quota_bytes(size, Values::of_new_members(&effective.spec));
         Ok(Admission { rejection, quota_bytes: Some(quota.unwrap_or(objects::SERVER_DEFAULT)) })
     }
@@ -48,13 +50,16 @@ impl Kubernetes {
         helper: Option<Pod>,
         found: &Found,
     ) -> Result<Option<String>, PlatformError> {
-        let claim = objects::claim(effective, &start_options.member, &start_options.annotations);
-        let claim = match self.dry_run_create(claim).await? {
-            Ok(claim) => claim,
-            Err(rejection) => return Ok(Some(rejection)),
-        };
-        if let Some(problem) = self.missing_class(&claim, found).await? {
-            return Ok(Some(problem));
+        let mut claim = None;
+        if effective.spec.storage.medium.is_none() {
+            let built = objects::claim(effective, &start_options.member, &start_options.annotations);
+            let admitted = match self.dry_run_create(built).await? {
+                Ok(admitted) => claim.insert(admitted),
+                Err(rejection) => return Ok(Some(rejection)),
+            };
+            if let Some(problem) = self.missing_class(admitted, found).await? {
+                return Ok(Some(problem));
+            }
         }
         let built = self.build_pod(effective, found, start_options);
         if let Some(problem) = self.missing_secret(effective, &built).await? {
@@ -71,7 +76,7 @@ impl Kubernetes {
         let replacement = Replacement {
             members: effective.replicas,
             pod: &pod,
-            claim: &claim,
+            claim: claim.as_ref(),
             helper: helper.as_ref(),
             old,
         };

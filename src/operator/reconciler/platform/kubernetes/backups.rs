@@ -3,9 +3,12 @@
 use std::sync::Arc;
 
 use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
 use kube::api::{Api, ApiResource, DynamicObject, ListParams};
-use kvorum_api::{BackupPhase, ImportPhase, KvorumBackup, KvorumBackupSchedule, KvorumCluster};
+use kvorum_api::{
+    BackupPhase, HistoryPoint, ImportPhase, KvorumBackup, KvorumBackupSchedule, KvorumCluster, RecoveryPolicy,
+};
 use kvorum_planner::observed::{BackupSource, Backups, Observed, RestorePoint, Schedule};
 use parking_lot::Mutex;
 
@@ -17,49 +20,108 @@ use crate::platform::{PlatformError, chain};
 /// A cluster without quorum is reconciled twice a second.
 const READ_INTERVAL: SignedDuration = SignedDuration::from_secs(3);
 
-type Read = (Backups, Result<Vec<Schedule>, String>);
+/// With `AcceptLoss`, the status shows what would stop a restore before there is a loss.
+const IDLE_READ_INTERVAL: SignedDuration = SignedDuration::from_secs(30);
 
-pub(super) type LastRead = Arc<Mutex<Option<(Timestamp, Read)>>>;
+#[derive(Clone)]
+pub(super) struct Read {
+    time: Timestamp,
+    /// `None` if they were not read.
+    backups: Option<Backups>,
+    schedules: Result<Vec<Schedule>, String>,
+    missing_key: Option<String>,
+}
+
+pub(super) type LastRead = Arc<Mutex<Option<Read>>>;
 
 impl Kubernetes {
-    /// Makes requests only while the cluster has no quorum or may still need to import its data. An error is part of the
-    /// result, because it must not block the cluster's repair.
-    pub(super) async fn read_backups(&self, cluster: &KvorumCluster, observed: &Observed) -> Read {
+    /// Reads the backups only while the cluster has no quorum or may still need to import its data. An error is part of
+    /// the result, because it must not block the cluster's repair.
+    pub(super) async fn read_backups(&self, cluster: &KvorumCluster, observed: &mut Observed) {
         let now = self.server.clock.now();
         let status = &observed.last_status;
-        let has_quorum = status.recovery.as_ref().is_none_or(|recovery| recovery.since.is_none());
+        let lost_at = status.recovery.as_ref().and_then(|recovery| Some(recovery.since.as_ref()?.0));
         let is_following = status
             .migration
             .as_ref()
             .is_some_and(|migration| migration.import.phase == ImportPhase::Following);
-        if has_quorum && (!observed.may_lack_data() || is_following) {
-            return (Backups::None, Ok(Vec::new()));
+        let is_idle = lost_at.is_none() && (!observed.may_lack_data() || is_following);
+        let accepts_loss = cluster.spec.recovery.policy == RecoveryPolicy::AcceptLoss;
+        observed.has_read_backups = false;
+        if is_idle && !accepts_loss {
+            return;
         }
-        // A manifest may list the schedule after its cluster, so a cached result could miss it.
-        if observed.awaits_grants() {
-            let schedules = self.list_schedules().await.map_err(|error| chain(&error));
-            return (Backups::None, schedules.map(|schedules| own_schedules(cluster, &[], &schedules)));
-        }
-        if let Some((_, last)) =
-            self.backups.lock().clone().filter(|(at, _)| now.duration_since(*at).abs() < READ_INTERVAL)
-        {
-            return last;
-        }
-        let read = match self.list_backups().await {
-            Ok((backups, schedules)) => (
-                newest(cluster, &backups, &schedules).map_or(Backups::None, Backups::Newest),
-                Ok(own_schedules(cluster, &backups, &schedules)),
-            ),
-            Err(error) => (Backups::Unreadable(chain(&error)), Err(chain(&error))),
+        let needs_backups = !is_idle && !observed.awaits_grants();
+        let is_recent = |last: &Read| match now.duration_since(last.time).abs() {
+            _ if last.backups.is_some() != needs_backups => false,
+            age if is_idle => age < IDLE_READ_INTERVAL,
+            // Before the grants, a cached result could miss a schedule that a manifest lists after its cluster.
+            age => needs_backups && age < READ_INTERVAL && Some(last.time) >= lost_at,
         };
-        *self.backups.lock() = Some((now, read.clone()));
-        read
+        let cached = self.backups.lock().clone().filter(is_recent);
+        let read = match cached {
+            Some(read) => read,
+            None => {
+                let restored = observed.memory().restored_point();
+                let mut read = self.read_resources(cluster, restored.as_ref(), needs_backups).await;
+                if accepts_loss {
+                    read.missing_key = self.missing_key(read.schedules.iter().flatten()).await;
+                }
+                self.backups.lock().insert(read).clone()
+            }
+        };
+        observed.has_read_backups = read.backups.is_some();
+        observed.backups = read.backups.unwrap_or_default();
+        (observed.schedules, observed.missing_key) = (read.schedules, read.missing_key);
     }
 
-    async fn list_backups(&self) -> Result<(Vec<KvorumBackup>, Vec<KvorumBackupSchedule>), PlatformError> {
+    async fn read_resources(
+        &self,
+        cluster: &KvorumCluster,
+        restored: Option<&HistoryPoint>,
+        needs_backups: bool,
+    ) -> Read {
+        let time = self.server.clock.now();
+        let listed = async {
+            let backups = if needs_backups { self.list_backups().await? } else { Vec::new() };
+            Ok::<_, PlatformError>((backups, self.list_schedules().await?))
+        };
+        let (backups, schedules) = match listed.await {
+            Ok((listed, schedules)) => {
+                let other = find_other(cluster, &listed);
+                let backups = Vec::from_iter(listed.into_iter().filter_map(|backup| backup.0.ok()));
+                let newest = newest(cluster, restored, &backups, &schedules).map(Backups::Newest);
+                (newest.or(other).unwrap_or_default(), Ok(own_schedules(cluster, &backups, &schedules)))
+            }
+            Err(error) => (Backups::Unreadable(chain(&error)), Err(chain(&error))),
+        };
+        Read { time, backups: needs_backups.then_some(backups), schedules, missing_key: None }
+    }
+
+    /// Reads only the metadata of a Secret, so the operator never has the private key.
+    async fn missing_key(&self, schedules: impl Iterator<Item = &Schedule>) -> Option<String> {
+        for Schedule { name, store, .. } in schedules {
+            let Some(secret) = store.identity_secret() else {
+                if store.age().is_some() {
+                    return Some(format!(
+                        "KvorumBackupSchedule {name} has no store.encryption.identitySecret; set it"
+                    ));
+                }
+                continue;
+            };
+            let secrets = self.server.api::<Secret>(Some(&self.namespace));
+            if let Ok(None) = secrets.get_metadata_opt(secret).await {
+                return Some(format!(
+                    "Secret {secret} of KvorumBackupSchedule {name} does not exist; create it"
+                ));
+            }
+        }
+        None
+    }
+
+    async fn list_backups(&self) -> Result<Vec<Guarded<KvorumBackup>>, PlatformError> {
         let api = self.server.api::<Guarded<KvorumBackup>>(Some(&self.namespace));
-        let backups = items("list KvorumBackups", api.list(&ListParams::default()).await)?;
-        Ok((backups.into_iter().filter_map(|backup| backup.0.ok()).collect(), self.list_schedules().await?))
+        items("list KvorumBackups", api.list(&ListParams::default()).await)
     }
 
     /// Returns this cluster's schedules.
@@ -109,30 +171,45 @@ fn own_schedules(
     let describe = |schedule: &KvorumBackupSchedule| {
         let name = schedule.name_any();
         let has_archive = schedule.spec.archive.is_some();
-        let is_reported = match has_archive {
-            true => schedule.status.as_ref().is_some_and(|status| status.recoverable_window.is_some()),
-            false => backups.iter().any(|backup| {
-                backup.spec.schedule_name.as_ref() == Some(&name)
-                    && backup
-                        .status
-                        .as_ref()
-                        .is_some_and(|status| status.phase == Some(BackupPhase::Succeeded))
-            }),
-        };
+        let status = schedule.status.as_ref();
+        let has_window = status.is_some_and(|status| status.recoverable_window.is_some());
+        let has_backup = backups.iter().any(|backup| {
+            backup.spec.schedule_name.as_ref() == Some(&name) && phase(backup) == Some(BackupPhase::Succeeded)
+        });
         Schedule {
             name,
             store: schedule.spec.store.clone(),
             has_archive,
             acknowledged: schedule.spec.acknowledged_histories.clone(),
-            is_unreported: !is_reported,
+            is_unreported: !if has_archive { has_window } else { has_backup },
+            has_reported: has_window
+                || has_backup
+                || status.is_some_and(|status| status.last_successful_time.is_some()),
         }
     };
     own.map(describe).collect()
 }
 
-/// Ignores the data of an earlier cluster with this name, whose revisions are not comparable.
+fn phase(backup: &KvorumBackup) -> Option<BackupPhase> {
+    backup.status.as_ref()?.phase
+}
+
+/// Returns a backup that may have data of a cluster with this name. A schedule's running one shows in its store.
+fn find_other(cluster: &KvorumCluster, backups: &[Guarded<KvorumBackup>]) -> Option<Backups> {
+    let may_have_data = |backup: &KvorumBackup| match phase(backup) {
+        _ if backup.spec.cluster_name != cluster.name_any() => false,
+        Some(BackupPhase::Running) => backup.spec.schedule_name.is_none(),
+        phase => phase == Some(BackupPhase::Succeeded),
+    };
+    let found = backups.iter().find(|backup| backup.0.as_ref().map_or(true, may_have_data))?;
+    Some(Backups::Other { name: found.name_any() })
+}
+
+/// Ignores the data of an earlier cluster with this name, whose revisions are not comparable, unless this cluster was
+/// `restored` to it.
 fn newest(
     cluster: &KvorumCluster,
+    restored: Option<&HistoryPoint>,
     backups: &[KvorumBackup],
     schedules: &[KvorumBackupSchedule],
 ) -> Option<RestorePoint> {
@@ -141,7 +218,11 @@ fn newest(
         backups.iter().filter(|backup| backup.spec.cluster_name == cluster.name_any()).filter_map(|backup| {
             let status = backup.status.as_ref()?;
             let is_usable = status.phase == Some(BackupPhase::Succeeded) && status.suspect.is_none();
-            (is_usable && status.cluster_id.as_ref() == Some(id)).then_some((backup.name_any(), status))
+            let is_source = restored.is_some_and(|point| {
+                status.history.as_ref() == Some(&point.history) && status.revision == Some(point.revision)
+            });
+            (is_usable && (is_source || status.cluster_id.as_ref() == Some(id)))
+                .then_some((backup.name_any(), status))
         });
     let own: Vec<_> = own.collect();
     let archives = schedules.iter().filter(|schedule| schedule.spec.cluster_name == cluster.name_any());
@@ -207,8 +288,9 @@ mod tests {
         ];
         let earlier = archive("old", 70, "2026-03-01T00:00:00Z");
         let current = archive("new", 20, "2026-03-04T00:00:00Z");
-        let revision =
-            |schedules: &[KvorumBackupSchedule]| newest(&cluster, &backups, schedules).unwrap().revision;
+        let revision = |schedules: &[KvorumBackupSchedule]| {
+            newest(&cluster, None, &backups, schedules).unwrap().revision
+        };
         assert_eq!(revision(std::slice::from_ref(&earlier)), 10);
         assert_eq!(revision(&[earlier, current]), 20);
     }

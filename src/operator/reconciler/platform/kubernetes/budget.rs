@@ -66,7 +66,8 @@ impl Kubernetes {
         effective: &EffectiveSpec,
     ) -> Result<(), PlatformError> {
         let voters = u32::try_from(disruption.voters.len()).unwrap_or(u32::MAX);
-        let closed = objects::budget(effective, voters.max(min_available(live)));
+        let closed =
+            objects::budget(effective, voters.max(min_available(live)), objects::selects_learners(live));
         let patch = Patch::Apply(&closed);
         match self
             .patch::<PodDisruptionBudget>(&effective.name, &patch, "close the PodDisruptionBudget")

@@ -4,7 +4,7 @@
 
 use std::fmt;
 
-use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Service};
+use k8s_openapi::api::core::v1::{Pod, Service};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::ResourceExt;
@@ -23,7 +23,7 @@ use super::{Found, network_policy};
 use crate::objects::metadata::{Eviction, patch, update_claim, update_pod};
 use crate::objects::{
     FINALIZER, LEARNER, LEAVING, ROLE_LABEL, SETTINGS, VOTER, budget, client_service, headless_service,
-    left_service_at, parse_annotations, prune_protection,
+    left_service_at, prune_protection,
 };
 
 /// One update of an owned resource.
@@ -34,7 +34,7 @@ pub(super) enum Drift {
     Alias(AliasChange),
     Budget(Box<PodDisruptionBudget>),
     Role { member: MemberName, role: &'static str },
-    Annotations { member: MemberName, annotations: Box<VolumeAnnotations> },
+    Annotations { member: MemberName, kind: &'static str, annotations: Box<VolumeAnnotations> },
     Size { member: MemberName, size: String },
     PruneProtection { member: MemberName },
     Policy(Box<NetworkPolicy>),
@@ -51,7 +51,7 @@ impl fmt::Display for Drift {
             Self::Alias(change) => write!(f, "{SERVICE_ALIAS} {}", change.name()),
             Self::Budget(budget) => write!(f, "PodDisruptionBudget {}", budget.name_any()),
             Self::Role { member, role } => write!(f, "role label of Pod {member} to {role}"),
-            Self::Annotations { member, .. } => write!(f, "annotations of PVC {member}"),
+            Self::Annotations { member, kind, .. } => write!(f, "annotations of {kind} {member}"),
             Self::PruneProtection { member } => write!(f, "Argo CD annotations of PVC {member}"),
             Self::Policy(policy) => f.write_str(&network_policy::describe(&policy.name_any())),
             Self::ObsoletePolicy(policy) => write!(f, "obsolete NetworkPolicy {}", policy.name_any()),
@@ -82,8 +82,8 @@ pub(super) fn drifted(found: &Found, effective: &EffectiveSpec, wanted: &OwnedRe
     }
     drifts.extend(aliases::changes(&found.services, effective).into_iter().map(Drift::Alias));
     let live = found.budgets.get(&effective.name);
-    let budget =
-        budget(effective, next_min_available(live, wanted.min_available, &wanted.voters, &found.pods));
+    let min_available = next_min_available(live, wanted.min_available, &wanted.voters, &found.pods);
+    let budget = budget(effective, min_available, wanted.budgets_learners);
     if needs_apply(live, &budget, wanted.min_available > 0) {
         drifts.push(Drift::Budget(Box::new(budget)));
     }
@@ -153,10 +153,11 @@ fn roles<'a>(
 
 fn volume_annotations<'a>(found: &'a Found, wanted: &'a OwnedResources) -> impl Iterator<Item = Drift> + 'a {
     wanted.volume_annotations.iter().filter_map(|(member, annotations)| {
-        let claim = found.claims.get(member)?;
-        let is_terminating = claim.metadata.deletion_timestamp.is_some();
-        (!is_terminating && !is_annotated(claim, annotations)).then(|| Drift::Annotations {
+        let holder = found.holder(member)?;
+        let is_terminating = holder.metadata().deletion_timestamp.is_some();
+        (!is_terminating && !holder.has(annotations)).then(|| Drift::Annotations {
             member: member.clone(),
+            kind: holder.kind(),
             annotations: Box::new(annotations.clone()),
         })
     })
@@ -174,11 +175,6 @@ fn sizes<'a>(
     let to_expand = staying.filter(|(_, claim)| needs_expansion(&found.classes, claim, &effective.spec));
     let size = &effective.spec.storage.size;
     to_expand.map(|(member, _)| Drift::Size { member: member.clone(), size: size.clone() })
-}
-
-/// Returns whether the PVC's volume annotations are exactly `annotations`.
-pub(super) fn is_annotated(claim: &PersistentVolumeClaim, annotations: &VolumeAnnotations) -> bool {
-    parse_annotations(claim.annotations()).is_ok_and(|live| live.as_ref() == Some(annotations))
 }
 
 /// Returns whether to apply `wanted`. An object that is not needed is updated if it exists, but is not created.

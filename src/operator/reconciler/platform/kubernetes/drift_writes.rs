@@ -4,7 +4,6 @@ use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::ResourceExt;
 use kvorum_planner::effective::EffectiveSpec;
 use kvorum_planner::names::MemberName;
-use kvorum_planner::observed::VolumeAnnotations;
 use kvorum_planner::rewrites::Write;
 use serde_json::{Value, json};
 
@@ -12,9 +11,7 @@ use super::Found;
 use super::drift::Drift;
 use super::rewrites::{is_watched, optional};
 use super::volumes::expansion_name;
-use crate::objects::{
-    LEAVING, LEFT_SERVICE_AT, ROLE_LABEL, alias_services, every_annotation_of, parse_annotations,
-};
+use crate::objects::{LEAVING, LEFT_SERVICE_AT, ROLE_LABEL, alias_services};
 
 impl Drift {
     /// `is_new` says that the cluster is not bootstrapped yet.
@@ -45,9 +42,10 @@ impl Drift {
             Self::ClaimMetadata { member, patch } => (claim(member), patch.clone()),
             Self::PruneProtection { member } => (claim(member), Value::Null),
             Self::Size { member, size } => return size_write(member, size, found.claims.get(member)),
-            Self::Annotations { member, annotations } => {
-                return annotations_write(member, annotations, found.claims.get(member));
-            }
+            Self::Annotations { member, annotations, .. } => match found.holder(member) {
+                Some(holder) => return holder.write(annotations),
+                None => (claim(member), Value::Null),
+            },
         };
         let write = optional(self.to_string(), object, &wanted, (!live.is_null()).then_some(&live));
         Write { is_required: !self.tolerates(&live, is_new), ..write }
@@ -80,20 +78,10 @@ pub(super) fn size_write(member: &MemberName, size: &str, live: Option<&Persiste
     optional(expansion_name(&member.to_string(), size), format!("PVC {member}"), &size, live)
 }
 
-pub(super) fn annotations_write(
-    member: &MemberName,
-    annotations: &VolumeAnnotations,
-    live: Option<&PersistentVolumeClaim>,
-) -> Write {
-    let name = format!("annotations of PVC {member}");
-    let write = optional(name, format!("PVC {member}"), &every_annotation_of(annotations), live);
-    Write { is_required: true, ..write }
-}
-
-/// Returns whether neither the status nor a PVC has a cluster ID.
+/// Returns whether neither the status nor a volume has a cluster ID.
 pub(super) fn is_new(found: &Found) -> bool {
     let mut records =
-        found.claims.values().filter_map(|claim| parse_annotations(claim.annotations()).ok()?);
+        found.claims.keys().chain(found.pods.keys()).filter_map(|member| found.holder(member)?.record());
     found.cluster.status.as_ref().is_none_or(|status| status.cluster_id.is_none())
         && records.all(|record| record.cluster_id.is_none())
 }

@@ -19,7 +19,7 @@ use super::api_server::post_params;
 use super::helper_pods::{missing_dependency, status_address};
 use super::{Found, Kubernetes, failed};
 use crate::objects::access::{Access, variable};
-use crate::objects::import::{JOB_KEY, accept_variable, import_pod, migration_access};
+use crate::objects::import::{JOB_KEY, import_pod, migration_access, restore_variables};
 use crate::objects::store::restore_access;
 use crate::platform::{PlatformError, chain};
 
@@ -64,7 +64,7 @@ impl Kubernetes {
             Some(restore) => self.resolve_source(restore, request.kind, field).await?,
             None => (migration_access(&bootstrap), HelperPodSettings::default()),
         };
-        source.env.extend(accept_variable(observed, &bootstrap));
+        source.env.extend(restore_variables(observed, &bootstrap));
         // A verification must choose the history that the restore would.
         if bootstrap.restore.is_some() {
             let succeeded = role::replaced_identities(observed);
@@ -125,6 +125,7 @@ impl Kubernetes {
                 Ok((restore_access(&spec.store, restore, kind), spec.pod))
             }
             (.., Some(store)) => Ok((restore_access(store, restore, kind), HelperPodSettings::default())),
+            _ if restore.directory.is_none() => Ok(Default::default()),
             _ => Err(failure(
                 SourceInvalid,
                 format!("{field}.directory works only without Kubernetes; use store.persistentVolumeClaim"),

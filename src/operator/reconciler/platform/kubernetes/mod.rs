@@ -31,6 +31,7 @@ mod placement;
 mod pod_marks;
 mod publish;
 mod read;
+mod record;
 mod refusals;
 mod resource_quota;
 mod resync;
@@ -233,7 +234,7 @@ impl Platform for Kubernetes {
         observed.last_status.image = is_default.then(|| self.image_of(&found).name);
         observed.client_endpoint_ready = Some(endpoints::is_client_service_ready(&found).await);
         observed.topology = self.server.nodes.topology(self.server.client(), &observed);
-        (observed.backups, observed.schedules) = self.read_backups(&found.cluster, &observed).await;
+        Box::pin(self.read_backups(&found.cluster, &mut observed)).await;
         observed.members = Box::pin(self.with_origins(observed.members, &observed.cluster.uid)).await?;
         if observed.awaits_grants() {
             observed.predecessor_claim = Box::pin(self.predecessor_claim(&found.cluster)).await?;

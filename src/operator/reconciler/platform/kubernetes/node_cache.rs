@@ -1,4 +1,4 @@
-//! A watch on Nodes, for the placement of members and for `onDrain: Migrate`.
+//! A watch on Nodes, for the placement of members, for `onDrain: Migrate`, and for members without PVCs.
 //!
 //! It starts on first use, so an operator that has only clusters of one or two members receives no Node updates.
 
@@ -29,6 +29,12 @@ impl NodeCache {
     pub(super) fn find(&self, client: Client, pin: &NodePin) -> Option<Node> {
         self.start(client);
         self.nodes.lock().find(pin).cloned()
+    }
+
+    /// Like [`Self::find`], by the node's name.
+    pub(super) fn named(&self, client: Client, name: &str) -> Option<Node> {
+        self.start(client);
+        self.nodes.lock().by_name.get(name).cloned()
     }
 
     /// Returns the nodes that the cluster's members run on or could move to.

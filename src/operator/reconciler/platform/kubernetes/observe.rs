@@ -1,5 +1,7 @@
 //! Converts a cluster's Kubernetes objects to the planner's input.
 
+use std::collections::BTreeMap;
+
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{ContainerStateTerminated, ContainerStatus, PersistentVolumeClaim, Pod};
 use kube::ResourceExt;
@@ -9,7 +11,7 @@ use kvorum_planner::names::{
 };
 use kvorum_planner::observed::{
     Claim, Confirmed, Growth, Identity, Member, MemberPod, Observed, PodState, Registry, Service, Volume,
-    VolumeState,
+    VolumeAnnotations, VolumeState,
 };
 use kvorum_planner::pod_status::{self, ContainerState};
 use kvorum_planner::settings::Settings;
@@ -17,6 +19,7 @@ use kvorum_planner::validate::bytes;
 
 use super::volumes::OfflineResize;
 use super::{Found, causes, orphan, sidecars, volumes};
+use crate::objects::data::is_ephemeral;
 use crate::objects::{
     CLUSTER_LABEL, DISCOVERY, HOLDS, MEMBER, REQUESTED_CLASS, SETTINGS, addressing, left_service_at,
     parse_annotations,
@@ -34,9 +37,10 @@ pub(super) fn observed(found: &Found) -> Result<Observed, PlatformError> {
         namespace: cluster.namespace().unwrap_or_default(),
         uid: cluster.uid().unwrap_or_default(),
     };
-    let volumes = found.claims.iter().map(|(name, claim)| Ok((name.clone(), volume(found, name, claim)?)));
     let pods =
         found.pods.iter().map(|(name, pod)| (name.clone(), member_pod(found, name, pod, &identity.uid)));
+    let pods = BTreeMap::from_iter(pods);
+    let volumes = volumes_of(found, &pods)?;
     Ok(Observed {
         generation: cluster.metadata.generation.unwrap_or_default(),
         spec: cluster.spec.clone(),
@@ -45,7 +49,7 @@ pub(super) fn observed(found: &Found) -> Result<Observed, PlatformError> {
         last_status: cluster.status.clone().unwrap_or_default(),
         now: found.now,
         addressing: addressing(&identity.name, &identity.namespace),
-        members: Member::join(pods, volumes.collect::<Result<Vec<_>, PlatformError>>()?),
+        members: Member::join(pods, volumes),
         nodes: found.topology.nodes.clone(),
         nodes_error: found.topology.forbidden.clone().or_else(|| found.classes.forbidden.clone()),
         refused: found.refused.clone(),
@@ -79,10 +83,33 @@ fn registry(found: &Found) -> Registry {
     Registry { service: pod.or_else(|| has_service.then(Service::without_pod)), token: None }
 }
 
+/// An `emptyDir` counts as gone as soon as its Pod stops, because no container can start on it again.
+fn volumes_of(
+    found: &Found,
+    pods: &BTreeMap<MemberName, MemberPod>,
+) -> Result<BTreeMap<MemberName, Volume>, PlatformError> {
+    let mut volumes = BTreeMap::new();
+    for (name, claim) in &found.claims {
+        volumes.insert(name.clone(), volume(found, name, claim)?);
+    }
+    for ((name, pod), described) in found.pods.iter().zip(pods.values()) {
+        if is_ephemeral(pod) && !described.state.is_stopping() && !described.state.is_terminated() {
+            let usable = Volume::usable(record("Pod", pod)?);
+            let (node, persistent_volume) = (described.node.clone(), pod.uid());
+            volumes.insert(name.clone(), Volume { is_ephemeral: true, node, persistent_volume, ..usable });
+        }
+    }
+    Ok(volumes)
+}
+
+fn record(kind: &str, holder: &impl ResourceExt) -> Result<Option<VolumeAnnotations>, PlatformError> {
+    parse_annotations(holder.annotations()).map_err(|error| {
+        PlatformError::new(format!("read annotations of {kind} {}", holder.name_any()), error)
+    })
+}
+
 fn volume(found: &Found, name: &MemberName, claim: &PersistentVolumeClaim) -> Result<Volume, PlatformError> {
-    let annotations = parse_annotations(claim.annotations()).map_err(|error| {
-        PlatformError::new(format!("read annotations of PVC {}", claim.name_any()), error)
-    })?;
+    let annotations = record("PVC", claim)?;
     // Kubernetes never binds a PVC again after its volume was deleted.
     let is_lost = claim.status.as_ref().and_then(|status| status.phase.as_deref()) == Some("Lost");
     let state = match claim.metadata.deletion_timestamp.is_some() {
@@ -100,6 +127,7 @@ fn volume(found: &Found, name: &MemberName, claim: &PersistentVolumeClaim) -> Re
     let is_in_use = annotations.as_ref().is_some_and(|annotations| !annotations.retired);
     Ok(Volume {
         state,
+        is_ephemeral: false,
         // A retired volume is not expanded.
         smaller: if is_in_use { smaller } else { None },
         node: found.topology.bound.get(name).cloned(),

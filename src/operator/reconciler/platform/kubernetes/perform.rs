@@ -9,6 +9,7 @@ use kube::api::{DeleteParams, Patch, Preconditions};
 use kvorum_api::{KvorumCluster, RetentionPolicy};
 use kvorum_planner::assess::assess;
 use kvorum_planner::effective::EffectiveSpec;
+use kvorum_planner::limits::ephemeral_bytes;
 use kvorum_planner::names::{MemberName, RESTART, discovery_name};
 use kvorum_planner::observed::{Observed, VolumeAnnotations};
 use kvorum_planner::step::{OwnedResources, StartOptions, Step};
@@ -17,17 +18,16 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::aliases::{AliasChange, is_alias};
-use super::drift::{Drift, drifted, is_annotated};
-use super::drift_writes::{annotations_write, is_new};
+use super::drift::{Drift, drifted};
+use super::drift_writes::is_new;
 use super::observe::restart_value;
+use super::record::Holder;
 use super::refusals::Refusals;
 use super::rewrites::Written;
 use super::volumes::{size, was_bound};
 use super::{Found, Kubernetes, Object, Refused, failed};
 use crate::objects::metadata::{Eviction, update_pod};
-use crate::objects::{
-    self, CLUSTER_LABEL, FINALIZER, LEAVING, LEFT_SERVICE_AT, ROLE_LABEL, every_annotation_of,
-};
+use crate::objects::{self, CLUSTER_LABEL, FINALIZER, LEAVING, LEFT_SERVICE_AT, ROLE_LABEL};
 use crate::platform::PlatformError;
 
 /// An object that the cluster does not own has a name that the operator needs.
@@ -83,6 +83,9 @@ pub(super) async fn perform(
             Some(pod) => platform.delete(pod, format!("delete Pod {member}")).await,
             None => Ok(()),
         },
+        Step::Restart { member, hold, annotations } => {
+            platform.restart_in_pod(found, member, *hold, annotations).await
+        }
         Step::ReleaseVolume { member, policy } => {
             platform.release_volume(observed, found, member, *policy).await
         }
@@ -231,9 +234,9 @@ impl Kubernetes {
                 let Some(pod) = found.pods.get(member) else { return Ok(None) };
                 self.set_role(found, pod, role, doing).await
             }
-            Drift::Annotations { member, annotations } => {
-                let Some(claim) = found.claims.get(member) else { return Ok(None) };
-                self.patch_annotations(claim, member, annotations).await
+            Drift::Annotations { member, annotations, .. } => {
+                let Some(holder) = found.holder(member) else { return Ok(None) };
+                self.patch_record(holder, member, annotations).await
             }
             Drift::PruneProtection { member } => {
                 let Some(claim) = found.claims.get(member) else { return Ok(None) };
@@ -261,6 +264,7 @@ impl Kubernetes {
     ) -> Result<(), PlatformError> {
         let member = &start_options.member;
         match found.claims.get(member) {
+            _ if effective.spec.storage.medium.is_some() => {}
             Some(_) if start_options.annotations_to_write().is_none() => {}
             Some(_) => self.annotate(found, member, &start_options.annotations).await?,
             None => {
@@ -268,7 +272,12 @@ impl Kubernetes {
                 let is_owned = |live: &PersistentVolumeClaim| live.annotations() == claim.annotations();
                 if let Some(created) = self.create(&claim, format!("PVC {member}"), is_owned).await? {
                     // An admission policy may have rewritten the annotations.
-                    Box::pin(self.annotate_claim(&created, member, &start_options.annotations)).await?;
+                    Box::pin(self.annotate_holder(
+                        Holder::Claim(&created),
+                        member,
+                        &start_options.annotations,
+                    ))
+                    .await?;
                 }
             }
         }
@@ -299,8 +308,8 @@ impl Kubernetes {
         let requested =
             bytes(&effective.spec.storage.size).zip(new_size).map(|(desired, new)| desired.max(new));
         let capacity = found.claims.get(&start_options.member).and_then(size).or(new_size);
-        let volume_bytes =
-            capacity.map(|capacity| objects::usable_bytes(capacity, requested.unwrap_or(capacity)));
+        let volume_bytes = ephemeral_bytes(&effective.spec)
+            .or(capacity.map(|capacity| objects::usable_bytes(capacity, requested.unwrap_or(capacity))));
         let values = objects::Values::of(&found.cluster);
         let quota =
             effective.default_quota(volume_bytes.and_then(|bytes| objects::quota_bytes(bytes, values)));
@@ -338,57 +347,6 @@ impl Kubernetes {
             Some(service) => self.delete(service, "delete the discovery Service".to_owned()).await,
             None => Ok(()),
         }
-    }
-
-    async fn annotate(
-        &self,
-        found: &Found,
-        member: &MemberName,
-        annotations: &VolumeAnnotations,
-    ) -> Result<(), PlatformError> {
-        let Some(claim) = found.claims.get(member) else { return Ok(()) };
-        self.annotate_claim(claim, member, annotations).await
-    }
-
-    /// Fails if an admission policy rewrites the annotations, because later steps rely on them.
-    async fn annotate_claim(
-        &self,
-        claim: &PersistentVolumeClaim,
-        member: &MemberName,
-        annotations: &VolumeAnnotations,
-    ) -> Result<(), PlatformError> {
-        if is_annotated(claim, annotations) {
-            return Ok(());
-        }
-        let write = annotations_write(member, annotations, Some(claim));
-        self.should_send(&write)?;
-        let written = self.patch_annotations(claim, member, annotations).await?;
-        self.record_write(&write, &written).map_or(Ok(()), Err)
-    }
-
-    async fn patch_annotations(
-        &self,
-        claim: &PersistentVolumeClaim,
-        member: &MemberName,
-        annotations: &VolumeAnnotations,
-    ) -> Result<Written, PlatformError> {
-        // The observed version is a precondition, so that this never reverts what another operator has written since.
-        let mut patch = json!({ "metadata": {
-            "uid": claim.uid(),
-            "resourceVersion": claim.resource_version(),
-            "annotations": every_annotation_of(annotations),
-        } });
-        if !claim.labels().contains_key(CLUSTER_LABEL) {
-            patch["metadata"]["labels"] = json!(objects::claim_labels(&self.name, member));
-        }
-        let doing = format!("annotate PVC {member}");
-        let written =
-            self.patch::<PersistentVolumeClaim>(&claim.name_any(), &Patch::Merge(&patch), doing).await?;
-        // Only the record must match. A policy may set the common labels.
-        Ok(Written {
-            sent: json!({ "metadata": { "annotations": patch["metadata"]["annotations"] } }),
-            ..written
-        })
     }
 
     async fn release_volume(

@@ -8,6 +8,7 @@ use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::ResourceExt;
 use kube::api::ListParams;
 use kvorum_api::KvorumCluster;
+use kvorum_planner::limits::ephemeral_bytes;
 use kvorum_planner::names::{CLUSTER_LABEL, MemberName, PREDECESSOR_CLAIM, discovery_name};
 use kvorum_planner::observed::{ClaimSizes, DeclaredStorage};
 use kvorum_planner::rewrites::Verdict;
@@ -16,6 +17,7 @@ use kvorum_planner::validate::bytes;
 
 use super::cache::Freshness;
 use super::drift_writes::size_write;
+use super::record::Holder;
 use super::{Found, Kubernetes, Object, failed, volumes};
 use crate::objects;
 use crate::platform::PlatformError;
@@ -47,19 +49,23 @@ impl Kubernetes {
             self.server.invalidate::<Service>(self.scope());
         }
         let Dependents { pods, mut claims, services, budgets } = self.dependents(Freshness::Watched).await?;
-        claims.extend(Box::pin(self.hand_made_claims(&cluster, &claims)).await?);
+        claims.extend(Box::pin(self.hand_made_claims(&cluster, &claims, &pods)).await?);
         let in_use = volumes::in_use(&claims);
         let bound = in_use.values().filter(|claim| volumes::was_bound(claim));
         let requested = bound.filter_map(|claim| volumes::requested(claim)).fold(0.0, f64::max);
         let capacity = in_use.values().filter_map(|claim| volumes::size(claim)).fold(requested, f64::min);
-        let declared_storage = bytes(&cluster.spec.storage.size).map(|size| DeclaredStorage {
-            size_bytes: size as u64,
-            default_quota_bytes: objects::default_quota_bytes(size, objects::Values::of(&cluster)),
-        });
+        let without_claims = ephemeral_bytes(&cluster.spec).filter(|_| claims.is_empty());
+        let declared_storage =
+            without_claims.or(bytes(&cluster.spec.storage.size)).map(|size| DeclaredStorage {
+                size_bytes: size as u64,
+                default_quota_bytes: objects::default_quota_bytes(size, objects::Values::of(&cluster)),
+            });
         let claim_sizes = ClaimSizes { requested, capacity };
         let growth = cluster.status.as_ref().and_then(|status| status.auto_grow.as_ref());
-        let grown_spec = Box::new(space::grown_spec(&cluster.spec, growth, claim_sizes).into_owned());
-        let topology = self.read_volume_nodes(&cluster, &grown_spec, &pods, &in_use).await?;
+        let mut grown_spec = Box::new(space::grown_spec(&cluster.spec, growth, claim_sizes).into_owned());
+        grown_spec.storage.medium.take_if(|_| !claims.is_empty());
+        let mut topology = self.read_volume_nodes(&cluster, &grown_spec, &pods, &in_use).await?;
+        Box::pin(self.read_pod_nodes(&cluster, &pods, &mut topology)).await?;
         let mut classes = self.read_classes(&grown_spec, &pods, &in_use).await?;
         classes.rejected_sizes.extend(self.rewritten_sizes(&in_use, &grown_spec.storage.size));
         self.log_forbidden_once(topology.forbidden.as_ref().or(classes.forbidden.as_ref()));
@@ -126,9 +132,10 @@ impl Kubernetes {
         &self,
         cluster: &KvorumCluster,
         labeled: &BTreeMap<MemberName, PersistentVolumeClaim>,
+        pods: &BTreeMap<MemberName, Pod>,
     ) -> Result<BTreeMap<MemberName, PersistentVolumeClaim>, PlatformError> {
-        let mut parsed =
-            labeled.values().filter_map(|claim| objects::parse_annotations(claim.annotations()).ok()?);
+        let holders = labeled.values().map(Holder::Claim).chain(pods.values().map(Holder::Pod));
+        let mut parsed = holders.filter_map(Holder::record);
         if parsed.any(|annotations| Some(&annotations.owner) == cluster.metadata.uid.as_ref()) {
             return Ok(BTreeMap::new());
         }

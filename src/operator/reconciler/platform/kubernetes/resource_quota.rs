@@ -13,7 +13,7 @@ use crate::objects::helper::parse_millis;
 pub(super) struct Replacement<'a> {
     pub(super) members: usize,
     pub(super) pod: &'a Pod,
-    pub(super) claim: &'a PersistentVolumeClaim,
+    pub(super) claim: Option<&'a PersistentVolumeClaim>,
     pub(super) helper: Option<&'a Pod>,
     /// The Pods that stop first. The old PVCs stay.
     pub(super) old: Vec<&'a Pod>,
@@ -25,7 +25,7 @@ pub(super) fn shortage(quota: &ResourceQuota, replacement: &Replacement<'_>) -> 
     let status = quota.status.as_ref()?;
     status.hard.iter().flatten().find_map(|(resource, limit)| {
         let Replacement { members, pod, claim, helper, old } = replacement;
-        let member = usage(pod, resource) + claim_usage(claim, resource);
+        let member = usage(pod, resource) + claim.map_or(0, |claim| claim_usage(claim, resource));
         let needed = member * *members as u128 + helper.map_or(0, |helper| usage(helper, resource));
         let freed: u128 = old.iter().filter(|pod| !pod_status::has_ended(pod)).map(|pod| usage(pod, resource)).sum();
         let used = status.used.as_ref()?.get(resource)?;
@@ -142,8 +142,13 @@ mod tests {
         let pod: Pod = serde_json::from_value(pod).unwrap();
         let claim = json!({ "storageClassName": "fast", "resources": { "requests": { "storage": "5Gi" } } });
         let claim = serde_json::from_value(json!({ "spec": claim })).unwrap();
-        let replacement =
-            Replacement { members: 3, pod: &pod, claim: &claim, helper: Some(&pod), old: vec![&pod; 3] };
+        let replacement = Replacement {
+            members: 3,
+            pod: &pod,
+            claim: Some(&claim),
+            helper: Some(&pod),
+            old: vec![&pod; 3],
+        };
         for (resource, used, limit, fits) in [
             ("requests.storage", "15Gi", "30Gi", true),
             ("requests.storage", "15Gi", "29Gi", false),

@@ -79,7 +79,7 @@ pub(super) fn settled() -> (Found, OwnedResources) {
     let effective = effective();
     let claim = |ordinal| (member(ordinal), objects::claim(&effective, &member(ordinal), &annotations()));
     let services = [objects::headless_service(&effective), objects::client_service(&effective)];
-    let budget = objects::budget(&effective, 1);
+    let budget = objects::budget(&effective, 1, false);
     let mut cluster = KvorumCluster::new("db", KvorumClusterSpec::default());
     cluster.metadata.uid = Some(UID.into());
     let found = Found {
@@ -102,6 +102,7 @@ pub(super) fn settled() -> (Found, OwnedResources) {
     };
     let wanted = OwnedResources {
         has_voter_down: false,
+        budgets_learners: false,
         finalizer: false,
         names: true,
         voters: [member(0), member(1)].into(),

@@ -26,6 +26,7 @@ use super::error::failed;
 use super::nodes::{NodePin, pin_of, state};
 use super::observe::{restart_value, settings_of};
 use super::volumes::{Claims, Classes, class_of, is_smaller, needs_larger_quota, was_bound};
+use crate::objects::data::is_ephemeral;
 use crate::platform::PlatformError;
 
 /// A Pod that was scheduled this recently is starting normally. With fifty Pods on one node, the last takes this long.
@@ -73,6 +74,32 @@ impl Kubernetes {
             Some(cached) => Ok(cached),
             None => self.fetch_volume_nodes(cluster, claims).await,
         }
+    }
+
+    /// Adds the nodes of the members without PVCs. It makes a request only if the node watch shows no usable node.
+    pub(super) async fn read_pod_nodes(
+        &self,
+        cluster: &KvorumCluster,
+        pods: &BTreeMap<MemberName, Pod>,
+        topology: &mut VolumeNodes,
+    ) -> Result<(), PlatformError> {
+        let tolerations = &cluster.spec.pod.tolerations;
+        let names = pods.values().filter(|pod| is_ephemeral(pod)).filter_map(pod_status::node);
+        for name in names.collect::<BTreeSet<_>>() {
+            let cached = self.server.nodes.named(self.server.client(), name);
+            let node = match cached.filter(|node| state(Some(node), tolerations) == Node::Usable) {
+                Some(usable) => Some(usable),
+                None => match self.get_global(name).await? {
+                    Ok(node) => node,
+                    Err(forbidden) => {
+                        topology.forbidden = Some(forbidden);
+                        break;
+                    }
+                },
+            };
+            topology.nodes.insert(name.to_owned(), state(node.as_ref(), tolerations));
+        }
+        Ok(())
     }
 
     /// Returns the members whose volumes are tied to one node. It reads each volume once. After an error, the volume counts

@@ -25,6 +25,9 @@ const FREE_PORTS_MIN: u16 = 40;
 /// The distance between two base ports. Member names are never reused, so their ports are not either.
 const BLOCK_PORTS: u16 = 200;
 
+/// Marks the directory of a member that was started with `spec.storage.medium`.
+const EPHEMERAL_FILE: &str = "ephemeral";
+
 /// The contents of `cluster.json`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -162,7 +165,11 @@ impl Folder {
             let annotations: Option<VolumeAnnotations> = read(&entry.path().join("mark.json"))?;
             if annotations.is_some() || entry.path().join("data").exists() {
                 let persistent_volume = inode_id(&entry.path().join("data"));
-                volumes.insert(member, Volume { persistent_volume, ..Volume::usable(annotations) });
+                let is_ephemeral = entry.path().join(EPHEMERAL_FILE).exists();
+                volumes.insert(
+                    member,
+                    Volume { is_ephemeral, persistent_volume, ..Volume::usable(annotations) },
+                );
             }
         }
         Ok(volumes)
@@ -172,8 +179,15 @@ impl Folder {
         &self,
         member: &MemberName,
         annotations: Option<&VolumeAnnotations>,
+        is_ephemeral: bool,
     ) -> io::Result<()> {
         fs::create_dir_all(self.member(member))?;
+        let marker = self.member(member).join(EPHEMERAL_FILE);
+        match (is_ephemeral, marker.exists()) {
+            (true, false) => fs::write(marker, "")?,
+            (false, true) => fs::remove_file(marker)?,
+            _ => {}
+        }
         annotations.map_or(Ok(()), |annotations| self.write_annotations(member, annotations))
     }
 

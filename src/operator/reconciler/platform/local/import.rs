@@ -20,7 +20,7 @@ use tokio::process::Command;
 use super::process::StartedWith;
 use super::{Local, folder};
 use crate::objects::access::Access;
-use crate::objects::import::{accept_variable, migration_access, target_access};
+use crate::objects::import::{migration_access, restore_variables, target_access};
 use crate::objects::store::{identity_access, restore_access};
 
 const RECORD_FILE: &str = "job.json";
@@ -63,7 +63,7 @@ impl Local {
         let target = if request.kind.is_read_only() { Access::default() } else { member_access(observed) };
         let mut access = target.and(source_access(&bootstrap, request.kind, field)?);
         access.env.extend(bootstrap.transfer_pod.iter().flat_map(|pod| pod.env.clone()));
-        access.env.extend(accept_variable(observed, &bootstrap));
+        access.env.extend(restore_variables(observed, &bootstrap));
         self.spawn_job(&name, request, &access)
             .map_err(|error| failure(ImportFailed, format!("cannot start {name}: {error}")))
     }
@@ -134,6 +134,7 @@ fn source_access(bootstrap: &Bootstrap, kind: JobKind, field: &str) -> Result<Ac
             Ok(store.and(identity_access(restore.identity_secret.as_deref())))
         }
         (_, Some(store)) if store.url.is_some() => Ok(restore_access(store, restore, kind)),
+        (None, None) if restore.backup.is_none() && restore.schedule.is_none() => Ok(Access::default()),
         _ => Err(failure(
             SourceInvalid,
             format!(

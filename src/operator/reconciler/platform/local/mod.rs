@@ -5,6 +5,7 @@
 //! DIR/cluster.json           the cluster's identity, and the spec that was last accepted
 //! DIR/status.json            the status, as `kubectl get -o json` would show it
 //! DIR/members/NAME/mark.json the volume's annotations
+//! DIR/members/NAME/ephemeral an empty file, if the directory is deleted with its member
 //! DIR/members/NAME/data      the member's data directory
 //! DIR/members/NAME/log       the member's output
 //! DIR/secrets/NAME/KEY       certificates and credentials
@@ -76,7 +77,11 @@ impl Local {
     fn start(&self, effective: &EffectiveSpec, start_options: &StartOptions) -> Result<(), PlatformError> {
         let member = &start_options.member;
         self.folder
-            .make_volume(member, start_options.annotations_to_write())
+            .make_volume(
+                member,
+                start_options.annotations_to_write(),
+                effective.spec.storage.medium.is_some(),
+            )
             .map_err(|error| failed("create the data directory of", member, error))?;
         let place = Place {
             data: self.folder.data(&member.to_string()).display().to_string(),
@@ -174,7 +179,7 @@ impl Local {
     fn publish_report(&self, report: &Report) -> Result<(), PlatformError> {
         // The other warnings also change the Ready condition, which is already shown.
         let mut warnings = report.warnings(&self.status.lock());
-        let shown = ["AuthWithoutTLS", "RestoreRefused", "RestoreWarning", "LargestPrefixes"];
+        let shown = ["AuthWithoutTLS", "RestoreRefused", "RestoreWarning", "LargestPrefixes", "LossAccepted"];
         warnings.retain(|warning| shown.contains(&warning.reason.as_str()));
         if *self.status.lock() != report.status {
             let written = self.folder.write_status(&report.status);
@@ -262,6 +267,12 @@ impl Platform for Local {
                 })
             }
             Step::Stop { member, .. } => {
+                self.processes.stop(&member.to_string());
+                Ok(())
+            }
+            // The directory outlasts the process, so a later step starts that again.
+            Step::Restart { member, annotations, .. } => {
+                self.annotate(&BTreeMap::from([(member.clone(), (**annotations).clone())]))?;
                 self.processes.stop(&member.to_string());
                 Ok(())
             }

@@ -11,11 +11,13 @@ use kvorum_core::host_url::HostUrl;
 use kvorum_flags::Settings;
 
 use super::max_feature_level;
+use crate::server::mode::Mode;
 
 pub(super) fn first_start(
     settings: &Settings,
     name: &str,
     advertise_peer: &[HostUrl],
+    mode: Option<&Mode>,
 ) -> Result<BootstrapFlags, String> {
     let state = match settings.text("initial-cluster-state").as_str() {
         "new" => ClusterState::New,
@@ -34,14 +36,19 @@ pub(super) fn first_start(
         wait_until_added: settings.bool("kvorum-wait-until-added"),
         standby: settings.bool("kvorum-standby"),
         peer_hints: peer_hints(settings)?,
-        hold: settings.bool("kvorum-hold"),
-        recover: recover(settings)?,
+        hold: mode.map_or_else(|| settings.bool("kvorum-hold"), |mode| mode.hold),
+        recover: recover(settings, mode)?,
         max_feature_level: max_feature_level(settings)?,
         patience: settings
             .duration("kvorum-discovery-timeout")
             .positive()
             .ok_or("--kvorum-discovery-timeout must be above 0, for example 5m")?,
     })
+}
+
+pub(super) fn mode(settings: &Settings) -> Result<Option<Mode>, String> {
+    let directory = Some(settings.text("kvorum-mode-dir")).filter(|path| !path.is_empty());
+    directory.map(|path| Mode::read(path.as_ref())).transpose()
 }
 
 fn peer_hints(settings: &Settings) -> Result<PeerHints, String> {
@@ -59,8 +66,8 @@ fn peer_hints(settings: &Settings) -> Result<PeerHints, String> {
 }
 
 /// Parses the flags that force a new one-member cluster.
-fn recover(settings: &Settings) -> Result<Recover, String> {
-    let token = settings.text("kvorum-recover");
+fn recover(settings: &Settings, mode: Option<&Mode>) -> Result<Recover, String> {
+    let token = mode.map_or_else(|| settings.text("kvorum-recover"), |mode| mode.token.clone());
     if !settings.bool("force-new-cluster") {
         return match token.as_str() {
             "" => Ok(Recover::No),

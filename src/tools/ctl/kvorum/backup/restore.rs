@@ -38,6 +38,9 @@ struct Options {
     /// Accept a --snapshot without a valid checksum
     #[arg(long, help_heading = SNAPSHOT)]
     skip_hash_check: bool,
+    /// Load no data, and only raise the revision, so that clients of a lost cluster relist
+    #[arg(long, help_heading = REVISIONS)]
+    empty: bool,
     /// Raise the revision by this much and compact, so that watchers relist; 0 keeps the history
     /// (default: at least 1000000000, and beyond earlier restores by the clock)
     #[arg(long, help_heading = REVISIONS)]
@@ -55,7 +58,7 @@ struct Options {
 
 pub(super) fn command() -> Command {
     online_with(
-        "restore [NAME] <--store=<STORE>|--snapshot=<PATH>>",
+        "restore [NAME] <--store=<STORE>|--snapshot=<PATH>|--empty>",
         "Restores into a new cluster that runs with --kvorum-standby",
         restore,
     )
@@ -98,6 +101,7 @@ impl Options {
             accepted: accept::read(&self.accept, &Risk::OF_RESTORE)?,
             bump,
             above_revision,
+            above_time: variables::floor_time(),
             // Of the service credentials, only the operator's can restore.
             is_operator: session.flags.non_empty("credential-file").is_some(),
             scratch_dir: store.scratch_dir(),
@@ -120,6 +124,18 @@ impl Options {
     }
 
     fn source(&self, session: &Session, store: &StoreOptions) -> Result<RestoreSource, TransferError> {
+        if self.empty {
+            let sources = [
+                (name_arg(session).is_some(), "the argument NAME"),
+                (self.snapshot.is_some(), "--snapshot"),
+                (store.is_given(), "--store or ETCDCTL_STORE"),
+            ];
+            let given = sources.into_iter().find_map(|(is_given, name)| is_given.then_some(name));
+            return match given.or(self.point.find_given()) {
+                Some(other) => Err(invalid(format!("set only one of --empty and {other}"))),
+                None => Ok(RestoreSource::Empty),
+            };
+        }
         if let Some(name) = name_arg(session) {
             check_name(&name).map_err(|problem| {
                 invalid(format!("the backup name {problem}; to restore a file, use --snapshot"))

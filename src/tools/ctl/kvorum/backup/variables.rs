@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use kvorum_backup::{Place, Role};
 use kvorum_core::transfer::{
-    ACKNOWLEDGED_VARIABLE, DECLARE_VARIABLE, FORMAT_VARIABLE, IF_AVAILABLE_VARIABLE, OWNER_VARIABLE,
-    SITE_VARIABLE, SUCCESSOR_VARIABLE,
+    ACKNOWLEDGED_VARIABLE, DECLARE_VARIABLE, FLOOR_TIME_VARIABLE, FORMAT_VARIABLE, IF_AVAILABLE_VARIABLE,
+    OWNER_VARIABLE, SITE_VARIABLE, SUCCESSOR_VARIABLE,
 };
 
 fn read(name: &str) -> Option<String> {
@@ -28,6 +28,10 @@ pub(super) fn target_place() -> Option<Place> {
 
 pub(super) fn replaced_cluster_id() -> Option<String> {
     Some(read(SUCCESSOR_VARIABLE)?.split_once(',')?.1.to_owned())
+}
+
+pub(super) fn floor_time() -> Option<jiff::Timestamp> {
+    read(FLOOR_TIME_VARIABLE)?.parse().ok()
 }
 
 pub(super) fn format() -> Option<String> {

@@ -57,6 +57,13 @@ part!(small {
     state_keys_in_quorum_loss: check_state_keys(under_writes(2, Automatic), Scope::QuorumLoss, FAULT_RACE);
 });
 
+part!(loss_accepted {
+    one_member: losses::every_order(1, Some(kvorum_api::StorageMedium::EmptyDir), 2);
+    two_members: losses::every_order(2, Some(kvorum_api::StorageMedium::EmptyDir), 2);
+    four_members: losses::every_order(4, Some(kvorum_api::StorageMedium::EmptyDir), 1);
+    many_faults: losses::random_runs(400..10_000);
+});
+
 split_part!(three, [World::new(3)], Scope::Members, FULL);
 
 part!(five {

@@ -210,7 +210,7 @@ impl World {
                 .then_some((discriminant(&pod.initial_cluster_state), pod.initial_members)),
             pod.left_service_at.map(|since| self.has_elapsed(since, SHORT)),
             self.faults_of(name),
-            (pod.holds, pod.has_rejected_token, pod.token.is_some()),
+            (pod.holds, pod.is_asked_to_hold, pod.has_rejected_token, pod.token.is_some()),
         ));
     }
 
@@ -297,6 +297,7 @@ impl World {
             in_place_restore: _,
             migration: _,
             revision_floor: _,
+            last_loss: _,
             // These are not in the key. An exploration whose safety checks depend on one of them must add it.
             is_published: _,
             leader: _,

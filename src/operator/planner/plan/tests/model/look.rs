@@ -106,7 +106,7 @@ impl World {
                 state: pod.state.clone(),
                 has_restarted: pod.has_restarted,
                 settings: pod.settings.clone(),
-                is_inspect_only: pod.holds,
+                is_inspect_only: pod.is_asked_to_hold,
                 client_url: running.then(|| Self::addressing().client_url(name)),
                 ready: running,
                 left_service_at: pod.left_service_at,
@@ -115,13 +115,27 @@ impl World {
             (name.clone(), pod)
         });
         let sees_nodes = self.nodes_error.is_none();
-        let volumes = self.volumes.iter().map(|(name, volume)| {
+        let volumes = self
+            .volumes
+            .iter()
+            .filter(|(_, volume)| !volume.is_ephemeral || volume.state != VolumeState::Lost);
+        let volumes = volumes.map(|(name, volume)| {
             let usable = Volume::usable(volume.is_annotated.then(|| volume.annotations.clone()));
-            (name.clone(), Volume { node: sees_nodes.then(|| node_of(name)), state: volume.state, ..usable })
+            (
+                name.clone(),
+                Volume {
+                    node: sees_nodes.then(|| node_of(name)),
+                    state: volume.state,
+                    is_ephemeral: volume.is_ephemeral,
+                    ..usable
+                },
+            )
         });
         let nodes = self.volumes.keys().filter(|_| sees_nodes).map(|name| (node_of(name), self.node(name)));
         let mut observed = Observed {
             schedules: Ok(Vec::new()),
+            has_read_backups: true,
+            missing_key: None,
             declared_storage: None,
             claim_sizes: Default::default(),
             largest_prefixes: None,
@@ -159,7 +173,7 @@ impl World {
             connection_secrets: Default::default(),
         };
         let is_asked =
-            |name, pod: &WorldPod| pod.state == PodState::Running && !assess(&observed).has_stray_pod(name);
+            |name, pod: &WorldPod| pod.state == PodState::Running && assess(&observed).is_queried(name);
         for (name, pod) in Vec::from_iter(self.pods.iter().filter(|(name, pod)| is_asked(name, pod))) {
             let member = observed.member_mut(name);
             member.status = self.probe_status(name);

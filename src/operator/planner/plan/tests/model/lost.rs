@@ -118,6 +118,7 @@ impl World {
         let voters = self.voters();
         assert!(
             seen.adoption_obstacle().is_some()
+                || voters == 0
                 || (is_later && is_source_lost)
                 || voters - lost < quorum(voters),
             "{lost} of {voters} voters are lost, but the others are discarded"
@@ -134,6 +135,12 @@ impl World {
             unfenced < quorum(voters),
             "{unfenced} of {voters} old voters could form a quorum without {source}"
         );
+    }
+
+    pub(super) fn assert_fenced_if_formed(&self) {
+        if !self.list.is_empty() {
+            self.assert_fenced(&self.name(u32::MAX));
+        }
     }
 
     /// Asserts that the source has every acknowledged entry if the plan claims to be lossless. In any case, the source

@@ -47,6 +47,12 @@ impl World {
         {
             calls.insert(0, call(move |world| world.sync_through_policy(owned_resources)));
         }
+        if let Step::Apply { owned_resources, .. } | Step::Form { owned_resources, .. } = step
+            && self.applied_budget.is_some()
+        {
+            calls.push(call(|world| world.applied_budget.replace(owned_resources.min_available).is_some()));
+            calls.rotate_right(usize::from(matches!(step, Step::Form { .. })));
+        }
         let count = ((calls.len() as f64) * part).round() as usize;
         let has_failed = !calls.into_iter().take(count).all(|call| call(self));
         if let Some(policy) = &mut self.policy {
@@ -88,6 +94,9 @@ impl World {
                 grants.iter().map(record).chain(grants.iter().map(issue)).collect()
             }
             Step::Stop { member, .. } => vec![call(move |world| world.stop(member, found))],
+            Step::Restart { member, hold, annotations } => {
+                vec![call(move |world| world.ask_to_restart(member, *hold, annotations, found))]
+            }
             // Hibernation gives up the quorum on purpose, so it skips the check in `stop`.
             Step::Hibernate { members, .. } => {
                 members.iter().map(|member| call(move |world| world.terminate(member, found))).collect()
@@ -131,7 +140,7 @@ impl World {
     // --- on the platform ---
 
     /// Returns the member's Pod if it is still the one that was observed.
-    fn pod(&mut self, member: &MemberName, found: &ObservedObjects) -> Option<&mut WorldPod> {
+    pub(super) fn pod(&mut self, member: &MemberName, found: &ObservedObjects) -> Option<&mut WorldPod> {
         let serial = found.pods.get(member)?.serial;
         // Checks first, because `get_mut` copies the shared map.
         self.pods.get(member).filter(|pod| pod.serial == serial)?;
@@ -157,7 +166,7 @@ impl World {
     }
 
     /// Returns false if the observed volume is gone, if its annotations have changed since, or if a policy rewrites them.
-    fn annotate(
+    pub(super) fn annotate(
         &mut self,
         member: &MemberName,
         annotations: &VolumeAnnotations,
@@ -179,6 +188,9 @@ impl World {
     /// Annotates the observed volume, which fails if it has gone since. Creates a volume if none was observed.
     fn create_volume(&mut self, start_options: &StartOptions, found: &ObservedObjects) -> bool {
         let member = &start_options.member;
+        if start_options.settings.medium().is_some() {
+            return true;
+        }
         if found.volumes.contains_key(member) {
             return start_options
                 .annotations_to_write()
@@ -187,6 +199,12 @@ impl World {
         if let Some(existing) = self.volumes.get(member) {
             return existing.annotations == start_options.annotations;
         }
+        self.add_volume(start_options);
+        true
+    }
+
+    fn add_volume(&mut self, start_options: &StartOptions) {
+        let member = &start_options.member;
         let serial = self.next_serial();
         let directory_id = self.fresh_directory_id();
         let annotations = start_options.annotations.clone();
@@ -203,6 +221,7 @@ impl World {
                 annotations,
                 is_annotated: true,
                 requested_bytes,
+                is_ephemeral: start_options.settings.medium().is_some(),
                 data: None,
                 directory_id,
                 epoch,
@@ -211,7 +230,6 @@ impl World {
                 node: None,
             },
         );
-        true
     }
 
     /// Creates the member's Pod. It replaces an existing Pod only if that is the observed one and has terminated.
@@ -231,6 +249,7 @@ impl World {
             avoid: start_options.avoid.clone().into(),
             settings: start_options.settings.clone(),
             holds: start_options.hold,
+            is_asked_to_hold: start_options.hold,
             token: if start_options.hold { None } else { start_options.annotations.token.clone() },
             has_rejected_token: false,
             initial_cluster_state: start_options.initial_cluster_state,
@@ -240,6 +259,10 @@ impl World {
             restart: self.restart.clone(),
         };
         self.pods.insert(member.clone(), pod);
+        if start_options.settings.medium().is_some() {
+            assert!(self.data(member).is_none(), "the volume of {member} is hidden");
+            self.add_volume(start_options);
+        }
         true
     }
 

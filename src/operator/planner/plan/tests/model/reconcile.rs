@@ -60,6 +60,11 @@ impl World {
         let effective = EffectiveSpec::of(observed);
         let wanted = owned_resources(&effective, observed);
         let mut drifted: Vec<_> = look.found.drifts(&wanted).iter().map(Drift::to_string).collect();
+        drifted.extend(
+            self.applied_budget
+                .filter(|applied| *applied != wanted.min_available)
+                .map(|_| "the budget".to_owned()),
+        );
         if let Some(mut policy) = self.policy.clone() {
             let kinds = policy.drifted(&wanted, self.is_new(), self.now);
             drifted.extend(kinds.iter().map(|kind| format!("{kind:?}")));
