@@ -2,7 +2,7 @@
 # Words are counted as by `wc -w`. Generated pages and blocks, develop/ and decisions/ do not count.
 
 # The sum of `pages`. Lower it with each budget that you lower, and never raise it.
-total: 87954
+total: 83232
 
 # The features of 0.8 may add pages or raise budgets by this many words in all.
 allowance: 4700
@@ -12,7 +12,6 @@ allowance: 4700
 features:
   SUMMARY.md: 11
   backups/back-up.md: 28
-  backups/history-and-diff.md: 3
   fix/quorum-on-kubernetes.md: 10
   kubernetes/without-volumes.md: 549
   operate/upgrade.md: 36
@@ -23,20 +22,20 @@ features:
 # If you rewrite a page, lower its budget. If you move text to another page, move its words too.
 pages:
   README.md: 191
-  SUMMARY.md: 396
+  SUMMARY.md: 402
   backups/archive.md: 800
   backups/back-up.md: 1200
   backups/drills.md: 450
   backups/encryption.md: 800
-  backups/history-and-diff.md: 1699
+  backups/history-and-diff.md: 620
   backups/restore-in-place.md: 500
   backups/restore.md: 1300
   backups/stores.md: 1000
-  backups/undo.md: 2655
+  backups/undo.md: 1080
   clients/examples.md: 264
   clients/gateway.md: 1152
   clients/leases-and-locks.md: 705
-  clients/recipes.md: 1457
+  clients/recipes.md: 1150
   clients/rust.md: 806
   fix/README.md: 1157
   fix/backups.md: 500
@@ -77,8 +76,8 @@ pages:
   operate/find-the-load.md: 1229
   operate/monitoring.md: 500
   operate/sizing.md: 1641
-  operate/tenant-limits.md: 1332
-  operate/tenants.md: 2135
+  operate/tenant-limits.md: 700
+  operate/tenants.md: 1000
   operate/upgrade.md: 3166
   reference/benchmarks.md: 1770
   reference/certificates.md: 1207

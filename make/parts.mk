@@ -253,7 +253,7 @@ long-convert:
 	tests/tools/install.sh convert
 	$(LONG_TESTS) --test it -- --ignored snapshot::convert::
 
-inputs-tenants := @kube $(ON_HOSTS) $(SUITE_IT) docs/operate/tenants.md
+inputs-tenants := @kube $(ON_HOSTS) $(SUITE_IT) docs/operate/tenants.md manifests/kamaji.yaml
 long-tenants: tools
 	tests/tools/install.sh kube
 	$(LONG_TESTS) --test it -- --ignored connection_secrets:: tenants::

@@ -53,3 +53,22 @@ fn members_without_volumes_come_back_after_each_loss() {
         local.stop().await;
     });
 }
+
+#[test]
+fn one_member_without_a_volume_keeps_its_data_while_tls_is_turned_on_and_off() {
+    kvorum_test(Duration::from_secs(300), async |ctx| {
+        let (spec, key) = (
+            SPEC.replace("replicas: 3", "replicas: 1"),
+            RangeRequest { key: "key".into(), ..Default::default() },
+        );
+        let mut local = LocalCluster::start_ready(ctx, &format!("{{{spec}}}")).await;
+        put(&local.client(&[0]), "key", "value").await;
+        for tls in ["{allowPlaintextClients: true}", "{enabled: false}"] {
+            let before = members(&local);
+            assert_eq!(local.apply(&format!("{{{spec}, tls: {tls}}}"), 1).await.last_loss, None);
+            assert_ne!(members(&local), before);
+            assert_eq!(range(&local.client(&members(&local)), &key).await.kvs[0].value, "value");
+        }
+        local.stop().await;
+    });
+}

@@ -3,6 +3,7 @@
 mod apiservers;
 mod backups;
 mod features;
+mod kamaji;
 mod limits;
 mod manual;
 mod runaways;

@@ -1,5 +1,7 @@
 //! Undoes the deletion of a namespace's ConfigMaps and Secrets under a running kube-apiserver.
 
+mod namespace;
+
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::fmt::Debug;

@@ -105,6 +105,7 @@ const STANDALONE: &[(&str, &str, Standalone)] = &[
     ("backups", "restore-point-in-time", crate::restores::point_in_time),
     ("backups", "backups-beside-new-cluster", crate::origins::backups_beside_new_cluster),
     ("backups", "restore-if-available", crate::origins::if_available),
+    ("backups", "kamaji", crate::kamaji::manifest),
     ("backups", "restore-point", crate::origins::restore_point),
     ("recovery", "survivor-behind-archive", crate::in_place::survivor_behind_archive),
     ("recovery", "restore-in-place", crate::in_place::mistaken_delete),

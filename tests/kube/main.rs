@@ -34,6 +34,7 @@ mod health;
 mod hints;
 mod in_place;
 mod install;
+mod kamaji;
 mod limits;
 mod mishaps;
 mod mistakes;

@@ -72,7 +72,7 @@ pub(crate) fn one_member(bench: &'static Bench) -> Result<()> {
     let value = || String::from_iter(std::iter::repeat_with(random_letter).take(120_000));
     let error = (0..3000).find_map(|key| db.etcdctl(&["put", &format!("filler/{key}"), &value()]).err());
     let error = format!("{:#}", error.context("the cluster never fills")?);
-    ensure!(error.contains("database space exceeded"), "{:.300}", error.replace(char::is_alphabetic, ""));
+    ensure!(error.contains("database space exceeded"), "{}", error.lines().last().unwrap_or_default());
     let member = bench.api.of_cluster("pods", NAME)?.remove(0);
     ensure!(member["status"]["containerStatuses"][0]["restartCount"] == 0, "the member was killed");
 
@@ -184,7 +184,9 @@ impl EventsServer {
             revision: 0,
         };
         std::fs::write(this.folder.path().join("tokens.csv"), "test-token,admin,1,system:masters\n")?;
-        std::fs::write(this.folder.path().join("accounts.key"), rcgen::KeyPair::generate()?.serialize_pem())?;
+        let key = rcgen::KeyPair::generate()?;
+        std::fs::write(this.folder.path().join("accounts.key"), key.serialize_pem())?;
+        std::fs::write(this.folder.path().join("accounts.pub"), key.public_key_pem())?;
         let (store, events) = (format!("http://127.0.0.1:{client}"), service_address(bench, NAME)?);
         let flags = format!(
             "--listen-client-urls={store} --advertise-client-urls={store} --listen-peer-urls=http://127.0.0.1:{peer} \
@@ -195,7 +197,7 @@ impl EventsServer {
             "--etcd-servers={store} --etcd-servers-overrides=/events#http://{events} --bind-address=127.0.0.1 \
              --advertise-address=127.0.0.1 --secure-port={port} --cert-dir=. --endpoint-reconciler-type=none \
              --service-cluster-ip-range=10.0.0.0/24 --token-auth-file=tokens.csv --service-account-issuer=https://test \
-             --service-account-key-file=accounts.key --service-account-signing-key-file=accounts.key"
+             --service-account-key-file=accounts.pub --service-account-signing-key-file=accounts.key"
         );
         this.spawn(bench.tool("kube-apiserver"), &flags)?;
         bench.wait("the second API server is ready", STEP, || {

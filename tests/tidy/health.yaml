@@ -29,7 +29,7 @@ KvorumCluster:
     each: >-
       QuorumHealthy ClocksDiffer HeartbeatTooShort ElectionTooShort EvenSize FeatureLevelCurrent FeatureLevelAlreadyRaised
       CertificatesValid RotatingCA AuthEnforced AuthWithoutTLS SharedCertificateIsUser ConnectionSecretsCurrent MembersSpread
-      QuotaNearlyFull StorageLimitReached DiskNearlyFull MemoryNearlyFull CompactionDisabled Mirroring TenantsApplied TenantNearlyFull
+      QuotaNearlyFull StorageLimitReached DiskNearlyFull MemoryNearlyFull CompactionDisabled Mirroring TenantsApplied TenantNearlyFull TenantFull
     ends: edit
     health: Healthy Current
   - status: phase=Running Ready=True/AsSpecified Other=False/*

@@ -161,13 +161,14 @@ groups:
             changes in 15 minutes.
 
       - alert: KvorumRequestsFailing
+        # A full tenant's refusals have their own alert, so they are subtracted.
         expr: |-
           100 * sum by (namespace, kvorum_cluster) (rate(grpc_server_handled_total{
-            kvorum_cluster!="", grpc_type="unary", grpc_service="etcdserverpb.KV",
+            kvorum_cluster!="", grpc_type="unary", grpc_service=~"etcdserverpb.(KV|Lease)",
             grpc_code=~"Unavailable|DeadlineExceeded|ResourceExhausted|Internal|DataLoss"
-          }[5m]))
+          }[5m]) or -rate(kvorum_tenant_refused_total{kvorum_cluster!=""}[5m]))
           / sum by (namespace, kvorum_cluster) (rate(grpc_server_handled_total{
-            kvorum_cluster!="", grpc_type="unary", grpc_service="etcdserverpb.KV"
+            kvorum_cluster!="", grpc_type="unary", grpc_service=~"etcdserverpb.(KV|Lease)"
           }[5m])) > 2
         # Unit: percent.
         for: 10m
@@ -318,6 +319,20 @@ groups:
           description: >-
             Tenant {{ $labels.tenant }} of cluster {{ $labels.namespace }}/{{ $labels.kvorum_cluster }} uses
             {{ $value | printf "%.0f" }}% of its tightest limit. Its puts fail at 100%.
+
+      - alert: KvorumTenantFull
+        expr: |-
+          sum by (namespace, kvorum_cluster, tenant) (increase(kvorum_tenant_refused_total{kvorum_cluster!=""}[5m])) > 0
+        # Unit: refused writes in five minutes.
+        for: 1m
+        labels: {severity: warning}
+        # Action: Find the limit with `kubectl kvorum tenants`. [Free space or raise that
+        # limit](docs/operate/tenant-limits.md).
+        annotations:
+          summary: A tenant's writes are refused.
+          description: >-
+            Tenant {{ $labels.tenant }} of cluster {{ $labels.namespace }}/{{ $labels.kvorum_cluster }} has reached a
+            limit. The other tenants keep writing.
 
       - alert: KvorumDiskNearlyFull
         expr: |-

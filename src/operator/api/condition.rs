@@ -584,6 +584,9 @@ pub enum ConditionReason {
     /// A tenant uses over 80% of one of its limits.
     /// Action: [Free space or raise the limit](docs/operate/tenant-limits.md).
     TenantNearlyFull,
+    /// A tenant has reached a limit, or a member has refused one of its writes in the last two minutes.
+    /// Action: [Free space or raise the limit](docs/operate/tenant-limits.md).
+    TenantFull,
     /// No tenant is close to a limit.
     /// Action: No action is needed.
     TenantsWithinLimits,

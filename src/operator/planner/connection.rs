@@ -96,12 +96,20 @@ fn address(url: &str) -> &str {
 /// Returns the Secret that has all that an application needs, if there is one.
 ///
 /// With auth, the shared certificate gives no access to keys, so this is the first connection Secret in the cluster's
-/// namespace. Root's are skipped: a chart may list one unasked, and every bound workload would get full access.
+/// namespace. Those with full access or a signing key are skipped, because every bound workload would get them.
 pub fn binding(observed: &Observed) -> Option<ServiceBinding> {
     if is_in_use(observed) && !is_managed(observed) {
         return Some(ServiceBinding { name: client_secret_name(&observed.cluster.name) });
     }
-    let entries = observed.spec.connection_secrets.iter().filter(|entry| entry.user.as_deref() != Some(ROOT));
+    let is_root = |name: &str| {
+        let mut users = observed.spec.auth.iter().flat_map(|auth| &auth.users);
+        name == ROOT || users.any(|user| user.name == name && user.roles.iter().any(|role| role == ROOT))
+    };
+    let is_safe = |entry: &&ConnectionSecret| {
+        entry.keys.as_ref().is_none_or(|keys| keys.signing_key.is_none())
+            && !entry.user.as_deref().is_some_and(is_root)
+    };
+    let entries = observed.spec.connection_secrets.iter().filter(is_safe);
     let first = entries.map(|entry| target(observed, entry)).find(|target| target.namespace.is_none())?;
     // A name that the operator could not fill may belong to any other Secret.
     observed.connection_secrets.filled.contains(&first).then_some(ServiceBinding { name: first.name })
@@ -349,6 +357,14 @@ mod tests {
             (json!({"tls": {}, "connectionSecrets": [{"name": "other"}]}), Some("db-client-tls")),
             (json!({"tls": {}, "auth": {}}), None),
             (json!({"tls": {}, "auth": {}, "connectionSecrets": [admin]}), None),
+            (
+                json!({"auth": {"users": [{"name": "app", "roles": ["root"]}]}, "connectionSecrets": [app]}),
+                None,
+            ),
+            (
+                json!({"auth": {}, "connectionSecrets": [{"name": "ca", "keys": {"signingKey": "ca.key"}}, app]}),
+                Some("app"),
+            ),
             (json!({"tls": {}, "auth": {}, "connectionSecrets": [{"name": "db-root"}, app]}), None),
             (json!({"auth": {}, "connectionSecrets": [admin, foreign, app, {"name": "last"}]}), Some("app")),
         ] {

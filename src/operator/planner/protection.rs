@@ -114,7 +114,7 @@ pub(crate) fn advise(observed: &Observed) -> String {
     let list = serde_json::to_string(&disabled).expect("a set of names is valid JSON");
     let way = match observed.addressing {
         Addressing::Service { .. } => format!(
-            r#"set spec.disable in the manifest, or run: kubectl patch kvorumcluster {} --namespace {} --type merge --patch '{{"spec":{{"disable":{list}}}}}'"#,
+            r#"set spec.disable in the manifest, or run `kubectl patch kvorumcluster {} --namespace {} --type merge --patch '{{"spec":{{"disable":{list}}}}}'`"#,
             observed.cluster.name, observed.cluster.namespace
         ),
         Addressing::Loopback { .. } => format!("set spec.disable to {list}"),

@@ -1,10 +1,15 @@
 //! Keeps a cluster's tenants in line with `spec.tenants`.
 //!
-//! In steady state, a reconcile makes one List call. The roles are read again only if the auth revision has changed.
+//! In steady state, a reconcile makes one List call, and one to each follower if a tenant has a quota.
+//! The roles are read again only if the auth revision has changed.
 
+mod refusals;
+
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::join_all;
 use futures::{StreamExt, TryStreamExt, stream};
 use kvorum_client::{Client, Error};
 use kvorum_core::reason::ReasonCode;
@@ -17,6 +22,7 @@ use kvorum_proto::authpb::permission::Type;
 use kvorum_proto::{etcdserverpb as pb, kvorumpb};
 use parking_lot::Mutex;
 
+use self::refusals::Refusals;
 use crate::leader_lease::LeaderLease;
 use crate::members::Members;
 use crate::platform::{PlatformError, chain};
@@ -35,6 +41,7 @@ type AuthVersion = (Option<ClusterId>, Epoch, u64);
 pub(crate) struct TenantSync {
     roles: Mutex<Option<(AuthVersion, Arc<WritableRanges>)>>,
     error: Mutex<Option<String>>,
+    refusals: Mutex<Refusals>,
 }
 
 impl TenantSync {
@@ -47,10 +54,20 @@ impl TenantSync {
         let Some(Ok(leader)) = tenants::may_exist(observed).then(|| members.leader(observed)) else {
             return TenantsView::default();
         };
-        let listed = leader.call(&kvorumpb::TenantListRequest::default()).await;
+        let listed = leader.call(&kvorumpb::TenantListRequest::default()).await.ok();
+        let mut stored: Option<BTreeMap<_, _>> =
+            listed.as_ref().map(|listed| listed.tenants.iter().cloned().filter_map(decode).collect());
+        if let Some((listed, stored)) = listed.zip(stored.as_mut())
+            && stored.values().any(|tenant| tenant.limits.quota_bytes.is_some())
+        {
+            let lists = list_on_followers(members, observed).await;
+            let mut refusals = self.refusals.lock();
+            refusals.update(lists.iter().chain([&listed]), observed.now);
+            stored.iter_mut().for_each(|(name, tenant)| tenant.is_refused = refusals.is_recent(name));
+        }
         let version = auth.map(|status| auth_version(observed, status));
         TenantsView {
-            stored: listed.ok().map(|listed| listed.tenants.into_iter().filter_map(decode).collect()),
+            stored,
             roles: self
                 .roles
                 .lock()
@@ -102,6 +119,16 @@ impl TenantSync {
         *self.roles.lock() = Some((version, roles.clone()));
         Ok(roles)
     }
+}
+
+/// Only the member that receives a write counts its refusal.
+async fn list_on_followers(members: &Members, observed: &Observed) -> Vec<kvorumpb::TenantListResponse> {
+    let followers = observed.running().filter(|(_, status)| status.leader != Some(status.member));
+    let lists = followers.map(async |(name, _)| {
+        let client = members.client(observed.member(name).client_url()?).ok()?;
+        client.call(&kvorumpb::TenantListRequest { serializable: true, permitted_only: false }).await.ok()
+    });
+    join_all(lists).await.into_iter().flatten().collect()
 }
 
 fn auth_version(observed: &Observed, status: &pb::AuthStatusResponse) -> AuthVersion {
@@ -164,6 +191,7 @@ fn decode(status: kvorumpb::TenantStatus) -> Option<(String, StoredTenant)> {
         live_bytes: status.usage.map(|usage| usage.live_bytes),
         used_percent: status.used_percent,
         tightest_limit: status.tightest_limit,
+        is_refused: false,
     };
     Some((name, tenant))
 }

@@ -241,11 +241,17 @@ fn a_wrong_clock_expires_nothing() {
 fn a_continued_history_is_pruned_only_after_a_month() {
     let restart = Step::Restart { schedule: OWN, epoch: 1, lost: 0 };
     let mut steps = vec![SAVE, Step::Write(1), SAVE, restart];
-    for expected in [["1", "3"].as_slice(), &["3"]] {
-        steps.extend([SAVE; 500]);
-        let after = prune(&Catalog { chains: Vec::new(), ..simulate(&steps) }, &keep(1, 0), steps.len());
-        assert_eq!(names(&after).split_last().unwrap().1, expected);
-    }
+    let old_backups = |steps: &[Step], retention| {
+        let after = prune(&Catalog { chains: Vec::new(), ..simulate(steps) }, &retention, steps.len());
+        names(&after).into_iter().filter(|name| name.len() == 1 && *name < "4").collect::<String>()
+    };
+    steps.extend([SAVE; 500]);
+    assert_eq!(old_backups(&steps, keep(1, 0)), "13");
+    steps.extend([SAVE; 500]);
+    // It ends as a whole only if its successor has enough backups, and it is old enough itself.
+    assert_eq!(old_backups(&steps, keep(1, 0)), "");
+    assert_eq!(old_backups(&steps, keep(1001, 0)), "13");
+    assert_eq!(old_backups(&steps, keep(1, 2000)), "13");
 }
 
 #[test]

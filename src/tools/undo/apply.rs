@@ -86,6 +86,7 @@ pub async fn apply(
             None => queue.push_back(write),
         }
     }
+    queue.make_contiguous().sort_by_key(|write| write.order);
     report.changed_outside_plan = drift.changes.len();
     let per_second = pace.keys_per_second.and_then(|rate| usize::try_from(rate).ok());
     let (range, cluster) =
@@ -143,7 +144,7 @@ struct Writer<'a> {
     watched: watch::Receiver<i64>,
     values: &'a State,
     queue: VecDeque<&'a Write>,
-    /// The writes that free space are at the front of the queue. Otherwise it is in the order of the keys.
+    /// The writes that free space are at the front of the queue. Otherwise it is in the plan's order.
     frees_first: bool,
     keys_max: usize,
     bytes_max: u64,
@@ -174,7 +175,9 @@ impl<'a> Writer<'a> {
             if !batch.is_empty() {
                 self.send(batch, report).await?;
             }
-            let open = self.queue.front().into_iter().chain(self.queue.get(self.count_freeing()));
+            let unsorted = self.queue.iter().take_while(|write| write.order > 0);
+            let open =
+                self.queue.front().into_iter().chain(self.queue.get(self.count_freeing())).chain(unsorted);
             progress(report, open.map(|write| &write.key).min());
         }
         // The last creation is an event too, so the watch reaches it without a progress notification.
@@ -233,6 +236,7 @@ impl<'a> Writer<'a> {
                 expected_digest: Vec::new(),
                 expected_size: 0,
                 desired: None,
+                order: 0,
             };
             let request = transaction(&[&deletion], self.values)?;
             if retry(async || self.cluster.client.txn(&request).await).await.map_err(write_error)?.succeeded {

@@ -8,6 +8,8 @@
 //! | A released lock or an expired key | The key had a lease, or was deleted by itself again and again |
 //! | A consumed item | Creations and deletions of similar keys alternate, and other deletions of them are about as large |
 //!
+//! All that Kubernetes has deleted with a namespace is one deletion, and comes first.
+//!
 //! **Invariant.** Undoing only the deletions under a result's prefix and in its revisions returns no other key.
 
 use std::cmp::Reverse;
@@ -15,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use crate::{Kind, Received, Revisions, State, Version};
+use crate::{Kind, ObjectKey, Received, Revisions, State, Version};
 
 const LISTED: usize = 5;
 /// What happens this often is a pattern.
@@ -34,6 +36,14 @@ pub struct Deletion {
     pub prefix: Bytes,
     /// The time of the first revision.
     pub time: Option<Received>,
+    /// The revision to return to. It precedes the marks that Kubernetes has set before the deletion.
+    pub before: i64,
+    /// The key that was marked first.
+    pub(crate) marked: Option<Bytes>,
+    /// The Kubernetes namespace that was deleted. `prefix` is then that of its API server.
+    pub namespace: Option<String>,
+    /// A later namespace of that name was deleted too, so an undo without a point would bring back that one.
+    pub is_superseded: bool,
 }
 
 /// Collects versions in any order.
@@ -42,6 +52,10 @@ pub(crate) struct DeletionFinder {
     /// The last revision and its lease, by key and create revision.
     generations: BTreeMap<(Bytes, i64), (i64, i64)>,
     deleted: BTreeSet<(i64, Bytes)>,
+    /// The first revision with a mark, by key and create revision.
+    marks: BTreeMap<(Bytes, i64), i64>,
+    /// The keys and create revisions of Kubernetes namespaces.
+    namespaces: BTreeSet<(Bytes, i64)>,
 }
 
 /// The deletion of one key.
@@ -53,6 +67,7 @@ struct Removal {
     /// The key had no lease, and has not been created again.
     is_lost: bool,
     is_lock: bool,
+    marked_at: Option<i64>,
 }
 
 /// Never empty, and in the order of revisions.
@@ -71,7 +86,13 @@ impl DeletionFinder {
         if version.kind() == Kind::Deleted {
             self.deleted.insert((version.revision, version.key));
         } else {
-            let last = self.generations.entry((version.key, version.create_revision)).or_default();
+            let generation = (version.key, version.create_revision);
+            if version.is_marked {
+                let first = self.marks.entry(generation.clone()).or_insert(version.revision);
+                *first = version.revision.min(*first);
+            }
+            self.namespaces.extend(version.is_namespace.then(|| generation.clone()));
+            let last = self.generations.entry(generation).or_default();
             *last = (version.revision, version.lease).max(*last);
         }
     }
@@ -79,7 +100,10 @@ impl DeletionFinder {
     /// Returns the most likely mistakes first, and how many other keys were deleted.
     pub(crate) fn finish(mut self, before: &State, after: &State) -> (Vec<Deletion>, u64) {
         before.versions().chain(after.versions()).for_each(|version| self.add(version.clone()));
-        let removals = self.removals();
+        let mut removals = self.removals();
+        let mut namespaces = self.take_namespaces(&mut removals);
+        let total = removals.len() as u64 + namespaces.iter().map(|deletion| deletion.keys).sum::<u64>();
+        namespaces.truncate(LISTED);
         let mut groups =
             Vec::from_iter(self.families(&removals).into_values().flat_map(Family::find_unusual));
         groups.sort_by_key(|group| group[0].revision);
@@ -94,9 +118,48 @@ impl DeletionFinder {
         if let Some(largest) = largest.filter(|index| *index >= LISTED) {
             groups.swap(LISTED - 1, largest);
         }
-        let listed = Vec::from_iter(groups.iter().take(LISTED).map(|group| describe(group)));
-        let others = removals.len() as u64 - listed.iter().map(|deletion| deletion.keys).sum::<u64>();
+        let listed = Vec::from_iter(namespaces.into_iter().chain(groups.iter().take(LISTED).map(describe)));
+        let others = total - listed.iter().map(|deletion| deletion.keys).sum::<u64>();
         (listed, others)
+    }
+
+    /// Takes the removals that belong to the deletion of a namespace, and returns those deletions, newest first. It
+    /// drops one whose objects have all returned.
+    fn take_namespaces(&self, removals: &mut Vec<Removal>) -> Vec<Deletion> {
+        let mut found = Vec::new();
+        for generation @ (key, created) in &self.namespaces {
+            let is_own = |removal: &&Removal| removal.key == key && removal.create_revision == *created;
+            let end = removals.iter().find(is_own).map(|removal| removal.revision);
+            let last_seen = end.map(|_| self.generations[generation].0);
+            let Some(start) = self.marks.get(generation).copied().or(last_seen) else { continue };
+            let Some((prefix, name)) = split_namespace_key(key) else { continue };
+            let belongs = |removal: &mut Removal| {
+                (start..=end.unwrap_or(i64::MAX)).contains(&removal.revision)
+                    && ObjectKey::parse(&prefix, &removal.key).is_some_and(|key| key.belongs_to(name))
+            };
+            let own = Vec::from_iter(removals.extract_if(.., belongs));
+            let is_lost = |removal: &Removal| {
+                removal.is_lost
+                    && ObjectKey::parse(&prefix, &removal.key).is_some_and(|key| !key.is_transient())
+            };
+            if own.iter().any(is_lost) {
+                let deletion = describe(&own.iter().collect());
+                let mark = self.marks.get(generation);
+                let is_superseded = end.is_some_and(|end| {
+                    self.deleted.iter().any(|(revision, other)| other == key && *revision > end)
+                });
+                found.push(Deletion {
+                    prefix,
+                    namespace: Some(name.to_owned()),
+                    is_superseded,
+                    before: mark.map_or(start, |mark| mark - 1),
+                    marked: mark.map(|_| key.clone()),
+                    ..deletion
+                });
+            }
+        }
+        found.sort_by_key(|deletion| Reverse(deletion.revisions.last));
+        found
     }
 
     fn generations_of(
@@ -119,7 +182,8 @@ impl DeletionFinder {
                 self.generations_of(key, 0, *revision).next_back().unwrap_or_default();
             let is_lost = lease == 0 && self.generations_of(key, *revision, i64::MAX).next().is_none();
             let is_lock = lease != 0 || self.is_reused(key);
-            Removal { key: key.clone(), revision: *revision, create_revision, is_lost, is_lock }
+            let marked_at = self.marks.get(&(key.clone(), create_revision)).copied();
+            Removal { key: key.clone(), revision: *revision, create_revision, is_lost, is_lock, marked_at }
         };
         self.deleted.iter().map(classify).collect()
     }
@@ -169,6 +233,12 @@ impl<'a> Family<'a> {
         }
         unusual
     }
+}
+
+/// Returns the API server's prefix, and the name.
+fn split_namespace_key(key: &Bytes) -> Option<(Bytes, &str)> {
+    let (prefix, name) = str::from_utf8(key).ok()?.rsplit_once("namespaces/")?;
+    Some((key.slice(..prefix.len()), name))
 }
 
 /// Returns what similar keys share: their directory without IDs, or else the text before the first digit.
@@ -223,7 +293,12 @@ fn describe(group: &Group<'_>) -> Deletion {
     let (first, last) = (group[0], group[group.len() - 1]);
     let shared =
         |other: &&Removal| first.key.iter().zip(&other.key).take_while(|(left, right)| left == right).count();
+    let marked = group.iter().filter_map(|removal| Some((removal.marked_at?, &removal.key))).min();
     Deletion {
+        before: marked.map_or(first.revision, |(revision, _)| revision.min(first.revision)) - 1,
+        marked: marked.map(|(_, key)| key.clone()),
+        namespace: None,
+        is_superseded: false,
         revisions: Revisions { first: first.revision, last: last.revision },
         keys: group.len() as u64,
         prefix: first.key.slice(..group.iter().map(shared).min().unwrap_or(0)),
@@ -267,6 +342,38 @@ mod tests {
         assert_eq!(find(&format!("{busy} /u/1@18 /u/2@28 /config@48")), "2:/u/:18-28 1:/config:48-48");
         assert_eq!(find(&format!("{busy} /q/a@99 /q/b@99")), "2:/q/:99-99");
         assert_eq!(find("/back@2 /back=1@3"), "");
+    }
+
+    /// The value `marked` stands for an object with a `deletionTimestamp`.
+    fn find_objects(history: &str) -> Vec<(Option<String>, u64, i64, bool)> {
+        let (mut finder, mut created) = (DeletionFinder::default(), BTreeMap::new());
+        for pair in records(history) {
+            let mut version = Version::of(&pair);
+            version.is_marked = pair.value == "marked";
+            version.is_namespace = pair.key.starts_with(b"/namespaces/");
+            match version.kind() {
+                Kind::Deleted => drop(created.remove(&pair.key)),
+                _ => version.create_revision = *created.entry(pair.key).or_insert(version.revision),
+            }
+            finder.add(version);
+        }
+        let found = finder.finish(&state(""), &state("")).0.into_iter();
+        found.map(|found| (found.namespace, found.keys, found.before, found.is_superseded)).collect()
+    }
+
+    #[test]
+    fn the_point_of_a_kubernetes_deletion_precedes_its_mark() {
+        assert_eq!(
+            find_objects("/crds/a=1@2 /crds/a=marked@5 /crds/a=marked@6 /crds/a@9"),
+            [(None, 1, 4, false)]
+        );
+        let life = |n| {
+            format!(
+                "/namespaces/a=1@{n}1 /secrets/a/{n}=1@{n}2 /namespaces/a=marked@{n}4 /secrets/a/{n}@{n}5 /namespaces/a@{n}7 "
+            )
+        };
+        let name = || Some("a".to_owned());
+        assert_eq!(find_objects(&(life(1) + &life(2))), [(name(), 2, 23, false), (name(), 2, 13, true)]);
     }
 
     #[test]

@@ -10,6 +10,7 @@ use kvorum_core::transfer::FailureReason as Reason;
 use serde::Serialize;
 
 use crate::deletions::DeletionFinder;
+use crate::kubernetes::before_mark;
 use crate::times::Lookup;
 use crate::{Coverage, Deletion, Keys, Kind, Past, Point, Result, Revisions, State, Version};
 
@@ -59,6 +60,12 @@ pub async fn diff(past: &mut Past, keys: &Keys, from: Point, to: Point) -> Resul
         past.warn(format!("the search for deletions is incomplete: {error}"));
     }
     let (mut deletions, other_deletions) = finder.finish(&before, &after);
+    for deletion in &mut deletions {
+        // The mark may be older than the revisions that were searched.
+        if let Some(key) = &deletion.marked {
+            deletion.before = before_mark(past, key, deletion.before).await;
+        }
+    }
     let times = past.times(deletions.iter().map(|deletion| deletion.revisions.first).collect(), false).await;
     deletions.iter_mut().for_each(|deletion| deletion.time = times.get(&deletion.revisions.first).copied());
     Ok(Diff { before, after, deletions, other_deletions, coverage })

@@ -6,6 +6,7 @@
 //! `history` lists versions, and `diff` compares two states. `plan` turns such a difference into guarded writes, and
 //! `apply` sends them. `creations` finds the conflicts that their guards cannot see.
 //! Before the first write, `space` checks that the plan fits, and `rescue` keeps its values in a file.
+//! `kubernetes` narrows a plan to the objects of a deleted namespace.
 
 mod apply;
 mod cluster;
@@ -19,6 +20,7 @@ mod space;
 mod times;
 mod diff;
 mod history;
+mod kubernetes;
 mod lineage;
 mod past;
 mod plan;
@@ -33,6 +35,7 @@ pub use coverage::{Coverage, Revisions};
 pub use deletions::Deletion;
 pub use diff::{Counts, Diff, Difference, diff, diff_recent, summarize};
 pub use history::{Listing, list};
+pub use kubernetes::ObjectKey;
 pub use kvorum_backup::past::{Received, Searched, Source};
 pub use past::{Past, Point, ResolvedTime};
 pub use plan::{Filter, PlanId, Skip, SkipReason, Write};

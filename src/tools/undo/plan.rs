@@ -37,6 +37,8 @@ pub struct Write {
     pub(crate) expected_size: u64,
     /// The source's version to put. Absent for a deletion.
     pub desired: Option<Version>,
+    /// Its place among the writes, from 1. With 0, they are sent in the order of their keys.
+    pub(crate) order: usize,
 }
 
 impl Write {
@@ -71,6 +73,13 @@ pub enum SkipReason {
     HadLease,
     /// It changed again after the range of revisions to undo.
     ChangedLater,
+    /// It is a Kubernetes object that describes a process, such as a Pod.
+    Transient,
+    /// It is a Kubernetes object whose own deletion had already begun.
+    Marked,
+    /// It is a Service whose cluster IP or node port another one has now.
+    AddressTaken,
+    AddressUnreadable,
 }
 
 pub(crate) struct Inputs<'a> {
@@ -122,6 +131,7 @@ impl Inputs<'_> {
                 expected_size,
                 expected_digest,
                 desired: desired.cloned(),
+                order: 0,
             });
         }
         Ok((writes, skipped))

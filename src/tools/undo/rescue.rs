@@ -48,6 +48,8 @@ struct Line {
     expected_revision: i64,
     expected_digest: String,
     expected_size: u64,
+    #[serde(default)]
+    order: usize,
 }
 
 /// The rescue files of one request, which is a cluster and the arguments that decide its plans.
@@ -117,6 +119,7 @@ impl Directory {
                 value: value.map_err(io::Error::other)?.map(|value| STANDARD.encode(value)),
                 expected_revision: write.expected_revision,
                 expected_size: write.expected_size,
+                order: write.order,
                 expected_digest: STANDARD.encode(&write.expected_digest),
             })?)?;
         }
@@ -176,7 +179,7 @@ fn read_plan(id: PlanId, scratch: &Path, mut next: impl FnMut() -> io::Result<St
     }
     let (mut desired, mut writes) = (State::new(to_revision, Some(scratch)), Vec::new());
     for _ in 0..count {
-        let Line { key, value, expected_revision, expected_size, expected_digest } =
+        let Line { key, value, expected_revision, expected_size, expected_digest, order } =
             serde_json::from_str(&next()?)?;
         let (key, expected_digest) = (decode(key)?, decode(expected_digest)?.into());
         let value = value.map(decode).transpose()?;
@@ -188,6 +191,7 @@ fn read_plan(id: PlanId, scratch: &Path, mut next: impl FnMut() -> io::Result<St
             expected_size,
             expected_digest,
             desired: pair.as_ref().map(Version::of),
+            order,
         });
     }
     let skipped = skipped.into_iter().map(|(key, reason)| Ok(Skip { key: decode(key)?, reason }));

@@ -10,7 +10,7 @@ use kvorum_core::transfer::{FailureReason as Reason, TransferError};
 use crate::plan::Inputs;
 use crate::{
     Coverage, Filter, Keys, Kind, Past, PlanId, Point, RescueFile, Result, Revisions, Skip, SpaceCheck,
-    State, Version, Write, rescue, space,
+    State, Version, Write, kubernetes, rescue, space,
 };
 
 /// A request to make `destination` equal to `keys` at the point `to`.
@@ -26,6 +26,8 @@ pub struct Undo {
     /// Leave the changes after this point alone.
     pub until: Option<Point>,
     pub filter: Filter,
+    /// Create only the objects of this Kubernetes namespace. Without a point, return to just before its deletion.
+    pub namespace: Option<String>,
     /// The points as the user gave them, such as `to=10m`. It is empty if there are none.
     pub wording: String,
     /// Absent if the user has no directory for rescue files.
@@ -89,6 +91,9 @@ impl Undo {
     /// Makes a new plan, or makes the one with this ID again.
     pub async fn plan(&mut self, confirmed: Option<PlanId>) -> Result<Plan> {
         self.source.needs_proof = true;
+        if let Some(namespace) = &self.namespace {
+            kubernetes::check_not_terminating(&mut self.source, &self.keys.name, namespace).await?;
+        }
         if let Some(id) = confirmed
             && let Some(plan) = self.load(id).await?
         {
@@ -129,7 +134,15 @@ impl Undo {
             Err(error) if error.reason == Reason::TargetOutsideWindow => return Err(expired(revision)),
             current => current?,
         };
-        let desired = match (self.to, confirmed.and_then(|id| id.source_revision)) {
+        let pinned = confirmed.and_then(|id| id.source_revision);
+        let to = match (&self.namespace, self.to, pinned) {
+            (Some(_), Point::Now, Some(pinned)) => Point::Revision(pinned),
+            (Some(namespace), Point::Now, None) => Point::Revision(
+                kubernetes::before_deletion(&mut self.source, &self.keys.name, namespace, revision).await?,
+            ),
+            _ => self.to,
+        };
+        let desired = match (to, pinned) {
             (Point::Now, Some(pinned)) => match self.source.read_own(&self.keys, pinned, true).await {
                 Err(error) if error.reason == Reason::TargetOutsideWindow => {
                     return Err(error.reason.error(format!("the source has compacted the plan's revision {pinned}; make a new plan, without --confirm")));
@@ -185,7 +198,21 @@ impl Undo {
             changed_later: &changed_later,
             filter: self.filter,
         };
-        let (writes, skipped) = inputs.decide()?;
+        let (mut writes, mut skipped) = inputs.decide()?;
+        if let Some(namespace) = &self.namespace {
+            (writes, skipped) =
+                narrow(&mut self.source, &self.keys.name, namespace, writes, &desired, &current).await?;
+        }
+        if let Some(marked) =
+            writes.iter().filter_map(|write| write.desired.as_ref()).find(|version| version.is_marked)
+        {
+            self.source.warn(format!(
+                "Kubernetes will delete \"{}\" again, because its deletion had begun by revision {}; `diff` shows an \
+                 earlier point",
+                marked.key.escape_ascii(),
+                marked.revision
+            ));
+        }
         let has_time = matches!(self.to, Point::Time(_)) || matches!(self.until, Some(Point::Time(_)));
         let is_pinned = self.to == Point::Now || has_time;
         let id = PlanId::new(start.cluster_id, &inputs, &writes, is_pinned.then_some(&self.wording));
@@ -429,6 +456,30 @@ impl Undo {
         }
         Ok(())
     }
+}
+
+/// Returns those of the `missing` keys that return with the namespace, and those that it leaves out.
+async fn narrow(
+    past: &mut Past,
+    prefix: &[u8],
+    namespace: &str,
+    missing: Vec<Write>,
+    desired: &State,
+    current: &State,
+) -> Result<(Vec<Write>, Vec<Skip>)> {
+    if desired.get(&kubernetes::namespace_key(prefix, namespace)).is_none_or(|version| version.is_marked) {
+        return Err(Reason::InvalidArgument.error(format!(
+            "at revision {}, namespace {namespace} was missing or terminating under \"{}\"; check the prefix, or remove \
+             the point to have it found",
+            desired.revision,
+            prefix.escape_ascii()
+        )));
+    }
+    let keys = Keys { name: [prefix, kubernetes::SERVICES.as_bytes(), b"/"].concat(), is_prefix: true };
+    let services = past.read_own(&keys, current.revision, true).await?;
+    let selection = kubernetes::select(prefix, namespace, missing, [desired, current, &services])?;
+    selection.warnings.into_iter().for_each(|warning| past.warn(warning));
+    Ok((selection.writes, selection.skipped))
 }
 
 /// Replaces a time with the revision that it meant in a confirmed plan.

@@ -6,8 +6,10 @@ use kvorum_backup::past::KeyRange;
 use kvorum_proto::mvccpb::KeyValue;
 use serde::Serialize;
 
+use crate::kubernetes::Object;
+
 /// A put or a deletion. The remote store sends it in this encoding.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
+#[derive(Clone, Eq, prost::Message)]
 pub struct Version {
     #[prost(bytes = "bytes", tag = "1")]
     pub key: Bytes,
@@ -26,6 +28,22 @@ pub struct Version {
     /// The SHA-256 of the value.
     #[prost(bytes = "vec", tag = "7")]
     pub digest: Vec<u8>,
+    /// The value is a Kubernetes object whose deletion has begun.
+    #[prost(bool, tag = "8")]
+    pub is_marked: bool,
+    /// The value is a Kubernetes namespace.
+    #[prost(bool, tag = "9")]
+    pub is_namespace: bool,
+}
+
+/// The last two fields follow from the digest, and a remote store of Kvorum 0.7 does not send them.
+impl PartialEq for Version {
+    fn eq(&self, other: &Self) -> bool {
+        let numbers = |version: &Self| {
+            (version.revision, version.create_revision, version.version, version.lease, version.size)
+        };
+        self.key == other.key && self.digest == other.digest && numbers(self) == numbers(other)
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -39,7 +57,10 @@ pub enum Kind {
 impl Version {
     /// Copies the key, which would otherwise keep its whole response or segment in memory.
     pub(crate) fn of(pair: &KeyValue) -> Self {
+        let object = Object::parse(&pair.value).unwrap_or_default();
         Self {
+            is_marked: object.is_marked,
+            is_namespace: object.is_namespace,
             key: Bytes::copy_from_slice(&pair.key),
             revision: pair.mod_revision,
             create_revision: pair.create_revision,

@@ -68,8 +68,12 @@ impl<'a> ApiServer<'a> {
         run(tool("kubectl"), &line).await
     }
 
+    pub(crate) fn url(&self) -> String {
+        format!("https://{}:6443", self.address.ip())
+    }
+
     pub(crate) fn client(&self) -> kube::Client {
-        let mut config = kube::Config::new(format!("https://{}:6443", self.address.ip()).parse().unwrap());
+        let mut config = kube::Config::new(self.url().parse().unwrap());
         let ca = CertificateDer::from_pem_file(self.folder.join("ca.pem")).unwrap();
         config.root_cert = Some(vec![ca.to_vec()]);
         config.auth_info.token = Some("test-token".into());

@@ -174,6 +174,10 @@ tests:
         values: 0+1x20
       - series: grpc_server_handled_total{kvorum_cluster="good", grpc_type="unary", grpc_service="etcdserverpb.KV", grpc_code="PermissionDenied"}
         values: 0+49x20
+      - series: grpc_server_handled_total{kvorum_cluster="good", grpc_type="unary", grpc_service="etcdserverpb.KV", grpc_code="ResourceExhausted"}
+        values: 0+40x20
+      - series: kvorum_tenant_refused_total{kvorum_cluster="good", tenant="full"}
+        values: 0+40x20
     promql_expr_test:
       - expr: &firing count by (alertname, kvorum_cluster) (ALERTS{alertname="KvorumRequestsFailing", alertstate="firing"})
         eval_time: 20m
@@ -283,6 +287,21 @@ tests:
         eval_time: 5m
         exp_samples: [{labels: '{alertname="KvorumTenantNearlyFull", tenant="bad"}', value: 1}]
       - {expr: *firing, eval_time: 1m, exp_samples: []}
+
+  - name: KvorumTenantFull
+    interval: 1m
+    input_series:
+      - series: kvorum_tenant_refused_total{kvorum_cluster="db", tenant="bad", pod="db-0"}
+        values: 0x20
+      - series: kvorum_tenant_refused_total{kvorum_cluster="db", tenant="bad", pod="db-1"}
+        values: 0x9 1+1x10
+      - series: kvorum_tenant_refused_total{kvorum_cluster="db", tenant="good", pod="db-0"}
+        values: 7x20
+    promql_expr_test:
+      - expr: &firing count by (alertname, tenant) (ALERTS{alertname="KvorumTenantFull", alertstate="firing"})
+        eval_time: 13m
+        exp_samples: [{labels: '{alertname="KvorumTenantFull", tenant="bad"}', value: 1}]
+      - {expr: *firing, eval_time: 9m, exp_samples: []}
 
   - name: KvorumQuotaNearlyFull
     interval: 1m

@@ -194,7 +194,7 @@ const EXCERPTS: [(&str, &str, &str); 7] = [
     (
         "docs/operate/tenants.md",
         "tenant reasons",
-        "TenantNearlyFull DefaultsNotApplied TenantsPending TenantsFailed",
+        "TenantNearlyFull TenantFull DefaultsNotApplied TenantsPending TenantsFailed",
     ),
 ];
 

@@ -35,4 +35,6 @@ pub struct StoredTenant {
     /// The use of the tightest limit. `None` without a quota or a count.
     pub used_percent: Option<u64>,
     pub tightest_limit: String,
+    /// A member has recently refused one of its writes.
+    pub is_refused: bool,
 }

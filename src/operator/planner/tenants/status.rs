@@ -95,9 +95,9 @@ pub(super) fn settled(diff: &Diff, stored: &BTreeMap<String, StoredTenant>) -> V
 /// The message has no sizes, so that a busy tenant causes no status writes.
 pub(super) fn pressure(observed: &Observed) -> Verdict {
     let Some(stored) = &observed.tenants.stored else { return unlisted() };
-    let mut high: Vec<_> =
-        stored.iter().filter(|(_, tenant)| tenant.used_percent > Some(PRESSURE_PERCENT)).collect();
-    let is_full = |tenant: &StoredTenant| tenant.used_percent >= Some(100);
+    let is_full = |tenant: &StoredTenant| tenant.is_refused || tenant.used_percent >= Some(100);
+    let is_high = |tenant: &StoredTenant| is_full(tenant) || tenant.used_percent > Some(PRESSURE_PERCENT);
+    let mut high: Vec<_> = stored.iter().filter(|(_, tenant)| is_high(tenant)).collect();
     high.sort_by_key(|(_, tenant)| Reverse(is_full(tenant)));
     let describe = |(name, tenant): &(&String, &StoredTenant)| {
         let amount = if is_full(tenant) { "all".to_owned() } else { format!("over {PRESSURE_PERCENT}%") };
@@ -109,13 +109,20 @@ pub(super) fn pressure(observed: &Observed) -> Verdict {
             "cluster-history" => "share of the cluster's history",
             other => other,
         };
-        format!("tenant {name:?} uses {amount} of its {limit}")
+        match tenant.is_refused {
+            true => format!("tenant {name:?} is full: its {limit} has refused recent writes"),
+            false => format!("tenant {name:?} uses {amount} of its {limit}"),
+        }
     };
     if !high.is_empty() {
         let (tenants, cluster) = (list(&Vec::from_iter(high.iter().map(describe))), &observed.cluster);
         let message =
-            format!("{tenants}; see kubectl kvorum tenants {} -n {}", cluster.name, cluster.namespace);
-        Verdict::new(True, Reason::TenantNearlyFull, message)
+            format!("{tenants}; see `kubectl kvorum tenants {} -n {}`", cluster.name, cluster.namespace);
+        Verdict::new(
+            True,
+            if is_full(high[0].1) { Reason::TenantFull } else { Reason::TenantNearlyFull },
+            message,
+        )
     } else if stored.values().any(|tenant| tenant.live_bytes.is_none()) {
         Verdict::new(Unknown, Reason::TenantsPending, "the leader is still counting the keys of some tenants")
     } else {

@@ -118,6 +118,10 @@ fn pressure_names_five_tenants_with_the_full_ones_first_and_is_unknown_without_a
         "{message}"
     );
     assert!(message.contains("and 2 more"), "{message}");
+    assert_eq!(verdict(&[Some(60), Some(90)]).reason, kvorum_api::ConditionReason::TenantNearlyFull);
+    observed.tenants.stored.as_mut().unwrap().get_mut("a").unwrap().is_refused = true;
+    assert_eq!(pressure(&observed).reason, kvorum_api::ConditionReason::TenantFull);
+    assert!(pressure(&observed).message.starts_with(r#"tenant "a" is full"#));
 }
 
 #[test]

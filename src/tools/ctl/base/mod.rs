@@ -11,6 +11,7 @@ pub mod help;
 pub(crate) mod interrupt;
 pub(crate) mod keys;
 pub(crate) mod options;
+mod paragraph;
 pub(crate) mod print;
 pub(crate) mod runtime;
 pub mod screen;

@@ -1,11 +1,11 @@
 //! The layout of the status screen, which `kvorumctl status` and `kubectl kvorum status` share.
 //! Color only repeats what the words say.
 
-use std::mem::replace;
-
 use console::{Alignment, Style, measure_text_width, pad_str, style};
 use jiff::Timestamp;
-use textwrap::core::Word;
+
+pub use super::paragraph::labeled;
+use super::paragraph::without_repeated_commands;
 
 pub const NO_ACTION: &str = "No action needed.";
 /// The width of output that does not go to a terminal.
@@ -33,10 +33,13 @@ impl<const N: usize> Screen<'_, N> {
         let facts = facts.filter_map(|(label, text)| Some(field(label, Style::new().dim(), text.as_ref()?)));
         let mut rows = vec![self.columns.map(|name| style(name).dim().to_string())];
         rows.extend(self.members);
-        let mut notes =
-            Vec::from_iter(self.operation.map(|text| field("Operation", Style::new().cyan(), text)));
-        notes.extend(self.warnings.iter().map(|text| field("Warning", Style::new().yellow(), text)));
-        notes.extend(self.action.map(|text| field("Action", Style::new().red().bold(), text)));
+        let mut notes = Vec::from_iter(self.operation.map(|text| ("Operation", Style::new().cyan(), text)));
+        notes.extend(self.warnings.iter().map(|text| ("Warning", Style::new().yellow(), text.as_str())));
+        notes.extend(self.action.map(|text| ("Action", Style::new().red().bold(), text)));
+        let texts = without_repeated_commands(notes.iter().map(|(.., text)| *text));
+        let mut notes = Vec::from_iter(
+            notes.into_iter().zip(texts).map(|((label, color, _), text)| field(label, color, &text)),
+        );
         if notes.is_empty() {
             notes.push(NO_ACTION.to_owned());
         }
@@ -81,38 +84,6 @@ pub fn table<const N: usize>(rows: &[[String; N]]) -> Vec<String> {
     rows.iter().map(line).collect()
 }
 
-/// Wraps `text` beside `label`, with a hanging indent. No command is broken, so that it can be pasted into a shell.
-/// If the text ends with a chain of kubectl commands, each gets one line.
-pub fn labeled(label: &str, text: &str, width: usize) -> String {
-    let indent = " ".repeat(measure_text_width(label));
-    if let Some((prose, commands)) = text.split_once(": kubectl ")
-        && commands.contains(" && ")
-    {
-        let commands = printable(commands).replace(" && ", &format!(" &&\n{indent}"));
-        return format!("{}\n{indent}kubectl {commands}", labeled(label, &format!("{prose}:"), width));
-    }
-    let options = textwrap::Options::new(width).initial_indent(label).subsequent_indent(&indent);
-    // Names and URLs stay whole too.
-    let options = options.break_words(false).word_splitter(textwrap::WordSplitter::NoHyphenation);
-    textwrap::fill(&printable(text), options.word_separator(textwrap::WordSeparator::Custom(words)))
-}
-
-/// Splits `text` at its spaces, except within a command.
-fn words(text: &str) -> Box<dyn Iterator<Item = Word<'_>> + '_> {
-    let ends = text.match_indices(' ').map(|(space, _)| space + 1);
-    let ends = ends.filter(|end| *end < text.len() && !is_in_command(text.split_at(*end)));
-    let mut start = 0;
-    Box::new(ends.chain([text.len()]).map(move |end| Word::from(&text[replace(&mut start, end)..end])))
-}
-
-/// A command stands in backticks, or follows a colon and lasts until the sentence ends or refers to a page.
-fn is_in_command((before, after): (&str, &str)) -> bool {
-    let ends_command =
-        |tail: &str| tail.contains(". ") || tail.contains(" (see ") || after.starts_with("(see ");
-    (before.matches('`').count() % 2 == 1 && after.contains('`'))
-        || before.rsplit_once(": kubectl ").is_some_and(|(_, tail)| !ends_command(tail))
-}
-
 pub fn width() -> usize {
     console::Term::stdout().size_checked().map_or(DEFAULT_WIDTH, |(_, columns)| columns.into())
 }
@@ -128,31 +99,4 @@ pub fn relative(time: Timestamp, now: Timestamp) -> String {
     let (size, unit) = units.into_iter().find(|(size, _)| seconds >= 2 * size).unwrap_or((1, 's'));
     let count = seconds / size;
     if time > now { format!("in {count}{unit}") } else { format!("{count}{unit} ago") }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn no_width_breaks_a_command() {
-        let commands = [r#"kubectl patch kvc db -p '{"spec": {}}'"#, "kubectl kvorum recover db -n prod"];
-        let [patch, recover] = commands;
-        let text = format!("Run `{patch}`, or review the plan: {recover}. Then wait. To confirm: {patch}");
-        for width in 1..200 {
-            let wrapped = labeled("Do  ", &text, width);
-            assert_eq!(commands.map(|command| wrapped.matches(command).count()), [2, 1], "{wrapped}");
-            assert!(wrapped.split_whitespace().skip(1).eq(text.split_whitespace()), "{wrapped}");
-        }
-        assert_eq!(labeled("", "a lone ` is text", 8), "a lone `\nis text");
-    }
-
-    #[test]
-    fn a_chain_of_commands_breaks_only_between_them() {
-        let text = "stop it and wake it: kubectl patch kvc db --type=merge && kubectl wait kvc/db";
-        assert_eq!(
-            labeled("Do  ", text, 20),
-            "Do  stop it and wake\n    it:\n    kubectl patch kvc db --type=merge &&\n    kubectl wait kvc/db"
-        );
-    }
 }

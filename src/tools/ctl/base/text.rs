@@ -193,7 +193,8 @@ pub(crate) fn shell_word(bytes: &[u8]) -> String {
     {
         return String::from_utf8_lossy(bytes).into_owned();
     }
-    format!("$'{}'", bytes.escape_ascii())
+    // A backtick would end the command in a message.
+    format!("$'{}'", bytes.escape_ascii()).replace('`', r"\x60")
 }
 
 #[cfg(test)]

@@ -393,7 +393,9 @@ No action needed.";
         let text = screen(&Summary::new(&cluster, &[]));
         assert!(text.contains("no leader") && text.contains("has not seen the latest spec"), "{text}");
         assert!(
-            text.ends_with("Action     Review the recovery plan: kubectl kvorum recover db -n prod"),
+            text.ends_with(
+                "Action     Review the recovery plan:\n             kubectl kvorum recover db -n prod"
+            ),
             "{text}"
         );
     }

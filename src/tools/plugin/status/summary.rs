@@ -271,6 +271,11 @@ impl Summary {
 
     /// Adds a warning unless it is already shown. Several conditions often have the same cause.
     fn warn(&mut self, message: &str) {
+        // A condition ends with the operator's advice, which is shown as the action.
+        let cause = self.action.as_ref().and_then(|action| message.strip_suffix(action.as_str()));
+        let cause =
+            cause.map(|cause| cause.trim_end_matches("manual action: ").trim_end_matches("waiting for "));
+        let message = cause.map_or(message, |cause| cause.trim_end_matches([' ', ';', ':', ',']));
         if !self
             .warnings
             .iter()
@@ -313,8 +318,8 @@ fn schedule_problems(schedule: &KvorumBackupSchedule) -> Vec<String> {
         let (name, namespace) = (schedule.name_any(), schedule.namespace()?);
         (!open.is_empty()).then(|| {
             format!(
-                "To acknowledge: kubectl patch kvbs {name} -n {namespace} --type=merge -p '{patch}' \
-                 --field-manager={FIELD_MANAGER}"
+                "To acknowledge: `kubectl patch kvbs {name} -n {namespace} --type=merge -p '{patch}' \
+                 --field-manager={FIELD_MANAGER}`"
             )
         })
     }));
@@ -394,7 +399,7 @@ fn action(cluster: &KvorumCluster) -> Option<String> {
     match status.next_step.as_ref().map(|step| (step.action, &step.message)) {
         Some((NextAction::ConfirmRecovery, message)) if copied_volumes(cluster).is_none() => {
             return Some(format!(
-                "Review the recovery plan: kubectl kvorum recover {target}. Without the plugin: {message}"
+                "Review the recovery plan: `kubectl kvorum recover {target}`. Without the plugin: {message}"
             ));
         }
         // The plugin has commands for these.
@@ -411,7 +416,7 @@ fn action(cluster: &KvorumCluster) -> Option<String> {
             Some(_) => "Review the plan that makes this copy an independent cluster",
             None => "Review the recovery plan",
         };
-        return Some(format!("{step}: kubectl kvorum recover {target}"));
+        return Some(format!("{step}: `kubectl kvorum recover {target}`"));
     }
     if cluster.spec.paused {
         return Some("Set spec.paused to false to resume repairs and updates.".to_owned());
@@ -420,7 +425,7 @@ fn action(cluster: &KvorumCluster) -> Option<String> {
         let message = pending.message.trim_end_matches('.');
         return Some(match message.contains("kubectl kvorum confirm") {
             true => pending.message.clone(),
-            false => format!("{message}. To confirm: kubectl kvorum confirm {target}"),
+            false => format!("{message}. To confirm: `kubectl kvorum confirm {target}`"),
         });
     }
     if status.manual_action.is_some() {
@@ -479,7 +484,7 @@ mod tests {
     fn a_pending_confirmation_is_the_next_step() {
         let pending = json!({ "token": "a", "reason": "NewerBackupExists", "message": "A backup is newer" });
         let summary = summarize(json!({ "manualAction": "annotate it", "pendingConfirmation": pending }));
-        let expected = "A backup is newer. To confirm: kubectl kvorum confirm db -n prod";
+        let expected = "A backup is newer. To confirm: `kubectl kvorum confirm db -n prod`";
         assert_eq!(summary.action.as_deref(), Some(expected));
     }
 
@@ -496,7 +501,7 @@ mod tests {
         let mut status = json!(crate::fixture::without_quorum().status);
         status["conditions"] = json!([condition("Ready", "CopiedVolumes")]);
         assert!(
-            summarize(status).action.unwrap().contains("an independent cluster: kubectl kvorum recover db")
+            summarize(status).action.unwrap().contains("an independent cluster: `kubectl kvorum recover db")
         );
     }
 

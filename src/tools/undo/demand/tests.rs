@@ -40,6 +40,7 @@ fn random_plan(random: &mut StdRng) -> Vec<Write> {
         let desired = Version { size: random.random_range(0..size_max), ..Version::default() };
         Write {
             key: format!("a/{number:03}").into(),
+            order: 0,
             expected_revision: exists.into(),
             expected_digest: Vec::new(),
             expected_size: if exists { random.random_range(0..size_max) } else { 0 },

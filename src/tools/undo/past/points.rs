@@ -176,12 +176,9 @@ impl Past {
         if let Ok(revision) = self.stored_revision_at(time).await {
             return Ok([revision].into());
         }
-        let (lineage, mut backups) = (self.lineage().await?, BTreeSet::<i64>::new());
-        for branch in &lineage.branches {
-            let revisions = branch.outline.backups.iter().map(|(revision, _)| *revision);
-            backups
-                .extend(revisions.filter(|revision| *revision <= branch.last && *revision < compacted.last));
-        }
+        let lineage = self.lineage().await?;
+        let mut backups = self.backup_revisions().await?;
+        backups.retain(|revision| *revision < compacted.last);
         let newest = backups.pop_last();
         let first = backups.pop_last().map_or(compacted.first, |older| compacted.first.max(older + 1));
         let mut coverage = Coverage::new(Revisions { first, ..compacted });
@@ -194,6 +191,20 @@ impl Past {
             reached.map(|window| window.start_revision.max(start)).min()
         });
         Ok([start, base, newest].into_iter().flatten().collect())
+    }
+
+    /// Returns the revisions of the backups in the cluster's past.
+    pub(crate) async fn backup_revisions(&mut self) -> Result<BTreeSet<i64>> {
+        let lineage = self.lineage().await?;
+        let revisions = lineage.branches.iter().flat_map(|branch| {
+            branch
+                .outline
+                .backups
+                .iter()
+                .map(|(revision, _)| *revision)
+                .filter(|revision| *revision <= branch.last)
+        });
+        Ok(revisions.collect())
     }
 
     /// Returns the revision of a backup, for an undo. The backup must be in the cluster's past, or in the selected history.

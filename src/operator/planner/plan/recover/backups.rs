@@ -37,13 +37,13 @@ pub(crate) fn compare_with_backups(observed: &Observed, plan: &recovery::Plan) -
                 None => (
                     NewerSource::Unknown,
                     format!(
-                        "{survivor} does not report its revision, and {backup}; to restore that instead, run {restore}"
+                        "{survivor} does not report its revision, and {backup}; to restore that instead, run `{restore}`"
                     ),
                 ),
                 Some((revision, lead)) if lead < 0 => (
                     NewerSource::Backup,
                     format!(
-                        "{backup}, which is {} revisions newer than {survivor} at {revision}; a restore loses less: run {restore}",
+                        "{backup}, which is {} revisions newer than {survivor} at {revision}; a restore loses less: run `{restore}`",
                         -lead
                     ),
                 ),
@@ -88,10 +88,10 @@ pub(super) fn restore_advice(observed: &Observed) -> String {
         (Some(Schedule { name, .. }), point) => {
             let command = observed.restore_command(&BackupSource::Archive { schedule: name.clone() });
             let known = point.map(|point| format!("; {}", describe(point))).unwrap_or_default();
-            format!("run {command} (it restores the latest point in that schedule's store{known})")
+            format!("run `{command}` (it restores the latest point in that schedule's store{known})")
         }
         (None, Some(point)) => {
-            format!("run {} ({})", observed.restore_command(&point.source), describe(point))
+            format!("run `{}` ({})", observed.restore_command(&point.source), describe(point))
         }
         (None, None) => "restore a backup with spec.recovery.restore".to_owned(),
     }

@@ -84,8 +84,19 @@ fn a_life_that_is_lost_was_ahead_by_as_much() {
         let plan = plan(&[disk(2, &[1, 1, 4], 2, 3)], &known).unwrap();
         // Even if all lives before it went on from each other, and this one from the first disk of all.
         assert!(plan.bump > seen, "{lives}: {} after {seen}", plan.bump);
-        seen += plan.bump;
+        seen = plan.bump.max(seen + BUMP) + BUMP - 1;
     }
+}
+
+#[test]
+fn a_thousand_recoveries_keep_14_digits() {
+    let bump = |lives: u64| {
+        let mut survivor = disk(2, &[1, 1, 4], 2, 3);
+        survivor.position.epoch = format!("{lives}-aa").parse().unwrap();
+        let known = Evidence { epoch: survivor.position.epoch.clone(), ..known(3) };
+        plan(&[survivor], &known).unwrap().bump
+    };
+    assert_eq!((1..=1000).map(bump).sum::<u64>(), 1000 * BUMP);
 }
 
 #[test]

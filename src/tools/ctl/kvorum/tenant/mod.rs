@@ -4,8 +4,10 @@ mod leases;
 pub(crate) mod output;
 pub(crate) mod warnings;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures::future::join_all;
 use kvorum_client::{Client, Code, Error};
 use kvorum_core::reason::ReasonCode;
 use kvorum_core::tenant::parse_size;
@@ -26,6 +28,7 @@ use crate::base::stdout::print;
 use crate::base::text;
 
 const COUNT_POLL_INTERVAL: Duration = Duration::from_millis(50);
+const MEMBER_TIMEOUT: Duration = Duration::from_secs(3);
 const BY_REVISION: &str = "the cluster compacts by revision, so a tenant that has filled its history stays refused \
     until others have written enough; use --auto-compaction-mode=periodic";
 
@@ -90,7 +93,9 @@ async fn set(mut session: Session, options: SetOptions) -> Result<(), Failure> {
 async fn get(mut session: Session) -> Result<(), Failure> {
     let [name] = session.text_args("tenant get takes one argument, the name of a role")?;
     let (client, is_json) = connect(&mut session).await?;
-    print_one(&read(&client, &name).await.map_err(failure)?, is_json)
+    let mut status = [read(&client, &name).await.map_err(failure)?];
+    add_up_refusals(&client, &mut status).await;
+    print_one(&status[0], is_json)
 }
 
 #[derive(clap::Args)]
@@ -103,7 +108,10 @@ struct ListOptions {
 async fn list(mut session: Session, options: ListOptions) -> Result<(), Failure> {
     let [] = session.text_args("tenant list takes no argument; tenant get shows one tenant")?;
     let (client, is_json) = connect(&mut session).await?;
-    let tenants = client.call(&TenantListRequest::default()).await.map_err(failure)?.tenants;
+    let mut tenants = client.call(&TenantListRequest::default()).await.map_err(failure)?.tenants;
+    if !options.commands {
+        add_up_refusals(&client, &mut tenants).await;
+    }
     let rows = Vec::from_iter(tenants.iter().map(Row::new));
     match (options.commands, is_json) {
         (true, true) => Err(Failure::bad_args("set only one of --commands and --write-out=json")),
@@ -151,6 +159,28 @@ async fn connect(session: &mut Session) -> Result<(Client, bool), Failure> {
 
 async fn read(client: &Client, name: &str) -> Result<TenantStatus, Error> {
     Ok(client.call(&TenantGetRequest { name: name.to_owned() }).await?.status.unwrap_or_default())
+}
+
+/// Only the member that receives a write counts its refusal. Several endpoints may lead to one member.
+async fn add_up_refusals(client: &Client, tenants: &mut [TenantStatus]) {
+    if client.each().count() < 2 || tenants.is_empty() {
+        return;
+    }
+    let request = TenantListRequest { serializable: true, permitted_only: true };
+    let client = client.clone().patient(false).with_call_timeout(MEMBER_TIMEOUT);
+    let mut by_member = BTreeMap::new();
+    for (endpoint, list) in
+        client.endpoints().zip(join_all(client.each().map(async |member| member.call(&request).await)).await)
+    {
+        match list {
+            Ok(list) => drop(by_member.insert(list.header.unwrap_or_default().member_id, list.tenants)),
+            Err(error) => warn(&[format!("the refusals of {endpoint} are not counted: {error}")]),
+        }
+    }
+    for status in tenants {
+        let same = by_member.values().flatten().filter(|other| other.tenant == status.tenant);
+        status.refused = same.map(|other| other.refused).sum::<u64>().max(status.refused);
+    }
 }
 
 async fn wait_for_count(client: &Client, name: &str, timeout: Duration) -> Option<TenantStatus> {

@@ -64,8 +64,18 @@ impl Advice {
     }
 
     /// Returns the undo that creates the keys of one deletion, and changes nothing else.
-    pub(super) fn suggest_recovery(&self, Deletion { revisions, keys, prefix, .. }: &Deletion) -> String {
-        let (before, last) = (revisions.first - 1, revisions.last);
+    pub(super) fn suggest_recovery(
+        &self,
+        Deletion { revisions, keys, prefix, before, namespace, is_superseded, .. }: &Deletion,
+    ) -> String {
+        if let Some(name) = namespace {
+            let point = if *is_superseded { format!(" --to-revision {before}") } else { String::new() };
+            return self.suggest_undo(
+                prefix,
+                &format!("--kubernetes-namespace {}{point}{}", shell_word(name.as_bytes()), self.history),
+            );
+        }
+        let last = revisions.last;
         let mut flags = format!("--to-revision {before} --until-revision {last} --only-deleted");
         flags.extend((*keys == 1).then_some(" --prefix=false"));
         self.suggest_undo(prefix, &(flags + &self.history))

@@ -1,5 +1,6 @@
 //! `diff`: prints each difference, a summary by sub-prefix, and the largest deletions.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kvorum_undo::{Counts, Deletion, Diff, Difference, Point, State, Version, summarize};
@@ -81,24 +82,46 @@ async fn run(session: Session, options: Options) -> Result<(), Failure> {
     for difference in listed {
         out.line(describe(&diff, &difference)?)?;
     }
-    out.summary(&groups, ["CREATED", "CHANGED", "DELETED"])?;
-    let (Counts { created, changed, deleted }, first, last) =
-        (output::total(&groups), diff.before.revision, diff.after.revision);
+    if from.is_some() {
+        print_summary(&mut out, &diff, &groups)?;
+    }
+    print_deletions(&mut out, &context, &diff, output::total(&groups).deleted)?;
+    if from.is_none() {
+        out.line("")?;
+        print_summary(&mut out, &diff, &groups)?;
+        out.line("To see the values or to search further back, set --from-time or --from-revision.")?;
+    }
+    out.line(output::coverage(
+        &diff.coverage,
+        "The differences are exact, but a deletion may not be listed.",
+    ))?;
+    out.flush()
+}
+
+fn print_summary(out: &mut Output, diff: &Diff, groups: &BTreeMap<&[u8], Counts>) -> Result<(), Failure> {
+    out.summary(groups, ["CREATED", "CHANGED", "DELETED"])?;
+    let Counts { created, changed, deleted } = output::total(groups);
+    let (first, last) = (diff.before.revision, diff.after.revision);
     out.line(format!(
         "From revision {first} to {last}: {created} created, {changed} changed, {deleted} deleted."
-    ))?;
+    ))
+}
+
+/// `deleted` is the number of keys that only the first point has.
+fn print_deletions(out: &mut Output, context: &Context, diff: &Diff, deleted: u64) -> Result<(), Failure> {
     if !diff.deletions.is_empty() {
         out.line("Largest deletions:")?;
     }
-    for deletion @ Deletion { revisions, keys, prefix, time } in &diff.deletions {
+    for deletion @ Deletion { revisions, keys, prefix, time, namespace, .. } in &diff.deletions {
         let time = time.map(|time| format!(" ({})", output::time(&time))).unwrap_or_default();
-        out.line(format!(
-            "  {} with prefix {} in {revisions}{time}",
-            output::keys(*keys),
-            output::key(prefix)
-        ))?;
+        let place = match namespace {
+            Some(name) => format!("of the Kubernetes namespace {}", output::key(name.as_bytes())),
+            None => format!("with prefix {}", output::key(prefix)),
+        };
+        out.line(format!("  {} {place} in {revisions}{time}", output::keys(*keys)))?;
         out.line(format!("    {}", context.advice.suggest_recovery(deletion)))?;
     }
+    let first = diff.before.revision;
     match diff.other_deletions {
         0 if diff.deletions.is_empty() && deleted > 0 => out.line(format!(
             "The keys were deleted in revisions that could not be searched. `undo` with --to-revision {first} \
@@ -114,14 +137,7 @@ async fn run(session: Session, options: Options) -> Result<(), Failure> {
             output::keys(count)
         ))?,
     }
-    if from.is_none() {
-        out.line("To see the values or to search further back, set --from-time or --from-revision.")?;
-    }
-    out.line(output::coverage(
-        &diff.coverage,
-        "The differences are exact, but a deletion may not be listed.",
-    ))?;
-    out.flush()
+    Ok(())
 }
 
 /// Returns a unified diff of one key.
@@ -167,9 +183,12 @@ fn difference_json(diff: &Diff, difference: &Difference<'_>) -> Result<Value, Fa
 }
 
 fn deletion_json(context: &Context, deletion: &Deletion) -> Value {
-    let (Deletion { revisions, keys, prefix, time }, command) =
+    let (Deletion { revisions, keys, prefix, time, namespace, .. }, command) =
         (deletion, context.advice.suggest_recovery(deletion));
-    let fields = json!({ "revision": revisions.first, "lastRevision": revisions.last, "keys": keys, "command": command });
+    let mut fields = json!({ "revision": revisions.first, "lastRevision": revisions.last, "keys": keys, "command": command });
+    if let Some(name) = namespace {
+        fields["kubernetesNamespace"] = json!(name);
+    }
     with_time(with_bytes(fields, "prefix", prefix), time.as_ref())
 }
 

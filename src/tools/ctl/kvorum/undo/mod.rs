@@ -4,6 +4,7 @@ mod advice;
 mod context;
 pub(crate) mod diff;
 pub(crate) mod history;
+mod namespace;
 mod output;
 mod plan;
 pub(crate) mod run;

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::context::{Context, SummaryOptions, count};
 use super::output::{self, Output, with_bytes};
-use super::safeguards;
+use super::{namespace, safeguards};
 use crate::base::fail::Failure;
 
 /// More keys of one kind would push the summary and the deletions off a terminal.
@@ -25,6 +25,7 @@ pub(super) struct View<'a> {
     destination: &'a [u8],
     groups: BTreeMap<&'a [u8], Counts>,
     pub space: SpaceCheck,
+    pub namespace: Option<&'a str>,
 }
 
 impl<'a> View<'a> {
@@ -45,6 +46,7 @@ impl<'a> View<'a> {
             destination,
             groups: summarize(destination, count(options.depth.value), changes),
             space,
+            namespace: None,
         }
     }
 
@@ -67,6 +69,9 @@ impl<'a> View<'a> {
                     )
                 }
             };
+        if let Some(name) = self.namespace {
+            goal = format!("bring back the namespace {name} under {source} from revision {revision}");
+        }
         goal.extend(written.map(|written| format!(" (written by {:.3})", written.time)));
         goal.extend(until_revision.map(|until| format!(", for the changes up to revision {until}")));
         let Counts { created, changed, deleted } = output::total(&self.groups);
@@ -85,14 +90,20 @@ impl<'a> View<'a> {
         }
         out.line("")?;
         let listed = if is_confirmed { &[] } else { self.listed() };
+        if self.namespace.is_some() {
+            namespace::print_counts(&mut out, self.destination, self.plan)?;
         // The table would only repeat a short list.
-        if !(1..=LISTED_ON_TERMINAL).contains(&listed.len()) || self.options.depth.given.is_some() {
+        } else if !(1..=LISTED_ON_TERMINAL).contains(&listed.len()) || self.options.depth.given.is_some() {
             out.summary(&self.groups, ["CREATE", "CHANGE", "DELETE"])?;
         }
         for kind in [Kind::Deleted, Kind::Changed, Kind::Created] {
             list(&mut out, listed.iter().filter(|write| write.kind() == kind).map(describe_write))?;
         }
-        list(&mut out, skipped.iter().map(describe_skip))?;
+        for is_transient in [false, true] {
+            let matching =
+                skipped.iter().filter(|skip| (skip.reason == SkipReason::Transient) == is_transient);
+            list(&mut out, matching.map(describe_skip))?;
+        }
         if skipped.iter().any(|skip| skip.reason == SkipReason::HadLease) {
             out.line("To write keys that had a lease, add --include-leased. They then never expire.")?;
         }
@@ -104,6 +115,10 @@ impl<'a> View<'a> {
 
     /// Returns what the user must know before the first write.
     pub(super) fn caution(&self) -> String {
+        if self.namespace.is_some() {
+            return "The undo bypasses admission and quotas. To reverse it, delete the objects that it creates.\n"
+                .to_owned();
+        }
         let cluster = if self.context.advice.is_other_cluster() {
             "against the other cluster"
         } else {
@@ -171,6 +186,11 @@ impl<'a> View<'a> {
             "rescueFile": undo.rescue_file.as_ref().map(|file| file.path.to_string_lossy()),
             "warnings": undo.source.warnings,
         });
+        if self.namespace.is_some() {
+            let counts = namespace::count_by_resource(self.destination, self.plan).into_iter();
+            let describe = |(resource, [create, skip]): (&str, [usize; 2])| json!({ "resource": resource, "create": create, "skip": skip });
+            head["resources"] = counts.map(describe).collect();
+        }
         if let Some(report) = report {
             let keys =
                 |keys: &[Bytes]| Value::from_iter(keys.iter().map(|key| with_bytes(json!({}), "key", key)));
@@ -214,6 +234,10 @@ fn describe_skip(Skip { key, reason }: &Skip) -> String {
         SkipReason::HasLease => "it has a lease",
         SkipReason::HadLease => "it had a lease",
         SkipReason::ChangedLater => "it changed again later",
+        SkipReason::Transient => "it describes what was running",
+        SkipReason::Marked => "it was already being deleted",
+        SkipReason::AddressTaken => "another Service has its address or node port; apply its manifest again",
+        SkipReason::AddressUnreadable => "its address cannot be checked; apply its manifest again",
     };
     format!("skip    {} ({reason})", output::key(key))
 }

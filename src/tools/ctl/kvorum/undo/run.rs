@@ -6,7 +6,7 @@ use kvorum_undo::{Drift, Filter, Keys, Kind, Pace, Past, Plan, PlanId, Point, Re
 
 use super::context::{Context, SummaryOptions, count, failure, finish, past_command};
 use super::plan::View;
-use super::{output, safeguards};
+use super::{namespace, output, safeguards};
 use crate::base::command::Command;
 use crate::base::fail::{Exit, Failure};
 use crate::base::interrupt::Interrupt;
@@ -34,13 +34,16 @@ struct Options {
     /// Return to the revision of this backup
     #[arg(long, value_name = "NAME")]
     backup: Option<String>,
+    /// Bring back this deleted namespace. PREFIX is the API server's --etcd-prefix, and the point is optional
+    #[arg(long, value_name = "NAME")]
+    kubernetes_namespace: Option<String>,
     /// Only show the plan and its ID
     #[arg(long, help_heading = CONFIRMATION)]
     dry_run: bool,
     /// Apply or resume the plan with this ID
     #[arg(long, value_name = "ID", help_heading = CONFIRMATION)]
     confirm: Option<String>,
-    /// Do not ask. The plan is then applied only with --confirm
+    /// Do not ask. Needs --confirm or --dry-run
     #[arg(short, long, help_heading = CONFIRMATION)]
     yes: bool,
     /// Only create the keys that no longer exist
@@ -80,7 +83,8 @@ struct Options {
 }
 
 pub(crate) fn command() -> Command {
-    let usage = "undo <PREFIX> <--to-time=<TIME>|--to-revision=<INT>|--backup=<NAME>>";
+    let usage =
+        "undo <PREFIX> <--to-time=<TIME>|--to-revision=<INT>|--backup=<NAME>|--kubernetes-namespace=<NAME>>";
     past_command(usage, "Returns a prefix to an earlier point, or copies it elsewhere", run)
         .details(
             "It shows a plan, and asks on a terminal. Elsewhere, it needs --dry-run or --confirm.\n\
@@ -106,6 +110,7 @@ async fn run(session: Session, options: Options) -> Result<(), Failure> {
     let (destination, space) =
         (undo.destination.name.clone(), safeguards::measure(&mut undo, &plan, &drift).await);
     let mut view = View::new(&context, &options.keys, options.include_leased, &plan, &destination, space);
+    view.namespace = options.kubernetes_namespace.as_deref();
     if !context.is_json {
         view.print_plan(confirmed.is_some(), undo.source.time_of(plan.desired.revision).await)?;
     }
@@ -140,6 +145,11 @@ async fn run(session: Session, options: Options) -> Result<(), Failure> {
 }
 
 fn confirmation(options: &Options) -> Result<Option<PlanId>, Failure> {
+    if options.yes && options.confirm.is_none() && !options.dry_run {
+        return Err(Failure::bad_args(
+            "--yes does not confirm a plan that you have not seen; run the command with --dry-run, and then with --confirm ID",
+        ));
+    }
     let Some(id) = &options.confirm else { return Ok(None) };
     if options.dry_run {
         return Err(Failure::bad_args("set only one of --dry-run and --confirm"));
@@ -160,7 +170,35 @@ fn pace(options: &Options) -> Result<Pace, Failure> {
     }
 }
 
+/// Rejects the flags that a namespace's plan would ignore, and completes the prefix.
+fn prepare_namespace(name: &str, keys: &mut Keys, options: &Options) -> Result<(), Failure> {
+    namespace::check_name(name)?;
+    let flags = [
+        (
+            options.until_time.is_some() || options.until_revision.is_some(),
+            "--until-time or --until-revision",
+        ),
+        (
+            options.dest_prefix.is_some() || options.dest_endpoints.is_some(),
+            "--dest-prefix or --dest-endpoints",
+        ),
+        (options.include_leased, "--include-leased"),
+        (!keys.is_prefix, "--prefix=false"),
+    ];
+    if let Some((_, flag)) = flags.into_iter().find(|(is_given, _)| *is_given) {
+        return Err(Failure::bad_args(format!("--kubernetes-namespace does not take {flag}; remove that")));
+    }
+    if !keys.name.ends_with(b"/") {
+        keys.name.push(b'/');
+    }
+    Ok(())
+}
+
 async fn open(context: &mut Context, options: &Options) -> Result<Undo, Failure> {
+    let namespace = options.kubernetes_namespace.clone();
+    if let Some(name) = &namespace {
+        prepare_namespace(name, &mut context.keys, options)?;
+    }
     let destination = match options.dest_prefix.as_deref() {
         Some("") => return Err(Failure::bad_args("--dest-prefix is empty; name a prefix")),
         Some(name) => Keys { name: name.into(), ..context.keys.clone() },
@@ -173,20 +211,29 @@ async fn open(context: &mut Context, options: &Options) -> Result<Undo, Failure>
     if backup.is_some() && (to.is_some() || !context.has_store) {
         return Err(Failure::bad_args("--backup needs --store, and replaces --to-revision and --to-time"));
     }
-    if to.is_none() && backup.is_none() && (!is_move || until.is_some() || context.past.history.is_some()) {
+    if to.is_none()
+        && backup.is_none()
+        && namespace.is_none()
+        && (!is_move || until.is_some() || context.past.history.is_some())
+    {
         return Err(Failure::bad_args(
             "set --to-revision or --to-time, such as --to-time 10m; `diff` without a point shows the recent deletions",
         ));
     }
-    let filter = Filter { only_deleted: options.only_deleted, include_leased: options.include_leased };
+    let filter = match namespace {
+        // The kind of an object decides, and not its lease.
+        Some(_) => Filter { only_deleted: true, include_leased: true },
+        None => Filter { only_deleted: options.only_deleted, include_leased: options.include_leased },
+    };
     let other_cluster = open_other_cluster(context, options, &destination).await?;
     let (mut source, keys) = (context.open().await?, context.keys.clone());
     let to = match backup {
         Some(name) => Point::Revision(source.find_backup(name).await.map_err(failure)?),
         None => to.unwrap_or(Point::Now),
     };
-    let wording =
+    let mut wording =
         spell("to", &options.to_time, to) + &spell("until", &options.until_time, until.unwrap_or(Point::Now));
+    wording.extend(namespace.iter().map(|name| format!("namespace={name};")));
     let rescue_dir = safeguards::rescue_dir(non_empty(&options.rescue_dir));
     Ok(Undo {
         source,
@@ -197,6 +244,7 @@ async fn open(context: &mut Context, options: &Options) -> Result<Undo, Failure>
         to,
         until,
         filter,
+        namespace,
         wording,
         rescue_dir,
         rescue_file: None,
