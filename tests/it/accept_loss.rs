@@ -63,9 +63,9 @@ fn one_member_without_a_volume_keeps_its_data_while_tls_is_turned_on_and_off() {
         );
         let mut local = LocalCluster::start_ready(ctx, &format!("{{{spec}}}")).await;
         put(&local.client(&[0]), "key", "value").await;
-        for tls in ["{allowPlaintextClients: true}", "{enabled: false}"] {
+        for tls in ["tls: {allowPlaintextClients: true}", "disable: [tls]"] {
             let before = members(&local);
-            assert_eq!(local.apply(&format!("{{{spec}, tls: {tls}}}"), 1).await.last_loss, None);
+            assert_eq!(local.apply(&format!("{{{spec}, {tls}}}"), 1).await.last_loss, None);
             assert_ne!(members(&local), before);
             assert_eq!(range(&local.client(&members(&local)), &key).await.kvs[0].value, "value");
         }

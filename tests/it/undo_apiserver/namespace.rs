@@ -61,7 +61,6 @@ fn a_deleted_namespace_returns_and_stays() {
         {
             assert!(printed.contains(phrase), "{printed}");
         }
-        ctx.note(&printed);
         let plan = scene.undo(&command).await;
         assert!(plan["warnings"].to_string().contains("secrets"), "{}", plan["warnings"]);
         scene.assert_stays(&expected, &old_pods).await;
@@ -218,7 +217,9 @@ impl Scene<'_> {
         self.create([json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata})]).await;
         self.kubectl("-n widgets wait --for=delete configmap/orphan --timeout=120s").await;
         assert_eq!(self.kubectl("get namespace widgets -o jsonpath={.status.phase}").await, "Active");
-        assert_eq!(self.objects("widgets").await, *expected);
+        let found = self.objects("widgets").await;
+        let lost = Vec::from_iter(expected.keys().filter(|name| found.get(*name) != expected.get(*name)));
+        assert!(found == *expected, "of {} objects, these differ: {lost:?}", found.len());
     }
 
     async fn a_deleted_definition_returns_with_its_objects(&self) {

@@ -5,6 +5,7 @@
 //! and `select` chooses the objects of that revision that can safely return. `key` and `object` read what kube-apiserver
 //! stores.
 
+mod collector;
 mod key;
 mod moment;
 mod object;

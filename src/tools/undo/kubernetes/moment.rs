@@ -8,7 +8,7 @@ use kvorum_core::transfer::FailureReason as Reason;
 use super::{Object, namespace_key};
 use crate::{Keys, Kind, Past, Point, Result, Revisions, Version};
 
-fn one_key(name: &[u8]) -> Keys {
+pub(super) fn one_key(name: &[u8]) -> Keys {
     Keys { name: name.to_vec(), is_prefix: false }
 }
 

@@ -132,6 +132,14 @@ async fn run(session: Session, options: Options) -> Result<(), Failure> {
         view.space = safeguards::measure(&mut undo, &plan, &drift).await;
         check_space(&undo, &view)?;
     }
+    let backlog = undo.collector_backlog(&plan).await.map_err(failure)?;
+    if backlog.as_secs() > 0 {
+        say(&format!(
+            "Waiting {} s, because Kubernetes' garbage collector may still be deleting these objects.\n",
+            backlog.as_secs()
+        ));
+    }
+    tokio::time::sleep(backlog).await;
     let mut report = Report::default();
     let result =
         apply(&mut undo, &plan, drift, pace, &mut report).await.and_then(|()| check_complete(&report));
