@@ -93,7 +93,9 @@ fn recorded_mode(observed: &Observed, membership: Option<&Membership<'_>>) -> Op
         .filter(|found| found.role.is_in_use() && is_member(found.name))
         .filter(|found| !found.volume.is_terminating() && !found.volume.is_lost())
         .filter_map(|found| found.annotations());
-    let running = || observed.pods().map(|(_, pod)| pod.settings.tls().mode);
+    // A member that was replaced runs for a moment after its removal, in an earlier mode.
+    let pods = || observed.pods().filter(|(name, _)| membership.is_none_or(|all| all.member(name).is_some()));
+    let running = || pods().map(|(_, pod)| pod.settings.tls().mode);
     match in_use.map(|annotations| annotations.tls).max() {
         None => running().max(),
         // A change of the mode passes through neither of these states, so the annotations were erased or reverted.
