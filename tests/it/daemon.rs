@@ -11,6 +11,7 @@ mod overload;
 mod permissions;
 mod redirects;
 mod refusals;
+mod stalled_readers;
 mod system;
 pub(crate) mod unread;
 

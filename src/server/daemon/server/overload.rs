@@ -23,10 +23,10 @@ use kvorum_core::space::memory::Overload;
 use parking_lot::Mutex;
 
 use super::memory_limit::SocketMemory;
-use crate::rpc::CALL_BYTES;
 use crate::rpc::footprint::{Footprint, Load};
 use crate::rpc::pressure::{self, Reading};
 use crate::rpc::refusals::CloseCause;
+use crate::rpc::{CALL_BYTES, Recipient};
 
 /// The interval is the time in which this rate, in bytes per millisecond, would use up the free memory.
 const GROWTH_RATE_MAX: u64 = 1 << 20;
@@ -78,6 +78,23 @@ impl Client {
     fn shed(&self, cause: CloseCause) {
         self.shed_for.get_or_init(|| cause);
         self.waker.wake();
+    }
+}
+
+impl Recipient for Client {
+    fn stalled(&self) -> Duration {
+        self.footprint.load().stalled
+    }
+
+    fn disconnect(&self) {
+        if !self.is_shed() {
+            tracing::warn!(
+                host = self.host.map(tracing::field::display),
+                "closed a JSON client that has stopped reading, because other clients wait for its memory; fix that \
+                 client or raise the memory limit"
+            );
+        }
+        self.shed(CloseCause::NotReading);
     }
 }
 

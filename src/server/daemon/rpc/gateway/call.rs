@@ -18,11 +18,12 @@ use tower::ServiceExt;
 use super::convert::{ReservedData, convert};
 use super::metadata::{self, Metadata};
 use super::receive::Receiver;
-use super::reply::{Reply, ResponseMemory};
+use super::reply::Reply;
 use super::split::Splitter;
 use super::table::Route;
 use super::{Options, decode};
 use crate::rpc::limits::memory::{self, Upload, Uploads};
+use crate::rpc::limits::reads::{RESPONSE_STALL_TIMEOUT, ResponseBudget};
 use crate::rpc::limits::shares::{Account, Line};
 use crate::rpc::pipeline::observe::Origin;
 use crate::rpc::wire::refusals::RefusalCause;
@@ -41,13 +42,14 @@ pub(super) struct Gateway {
     pub(super) options: Options,
     grpc: Router,
     calls: Arc<Semaphore>,
-    memory: Arc<ResponseMemory>,
+    /// For the messages that are sent whole.
+    memory: ResponseBudget,
 }
 
 impl Gateway {
     pub(super) fn new(grpc: Router, options: Options) -> Gateway {
         let limit = if options.calls_max == 0 { usize::MAX } else { options.calls_max as usize };
-        let memory = Arc::new(ResponseMemory::new(options.memory_bytes));
+        let memory = ResponseBudget::new(options.memory_bytes, RESPONSE_STALL_TIMEOUT);
         Gateway { options, grpc, memory, calls: Arc::new(Semaphore::new(limit.min(Semaphore::MAX_PERMITS))) }
     }
 

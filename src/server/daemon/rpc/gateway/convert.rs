@@ -33,7 +33,7 @@ pub(super) async fn convert<T: Send + 'static>(
     .await
 }
 
-/// Data that holds its share of a budget until it has been decoded or written to the socket.
+/// Data that holds its share of a budget until it has been decoded.
 pub(super) struct ReservedData<M> {
     pub(super) data: Vec<u8>,
     pub(super) _memory: M,

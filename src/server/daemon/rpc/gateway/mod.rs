@@ -8,6 +8,7 @@ mod call;
 mod convert;
 mod decode;
 mod encode;
+mod frame_writer;
 mod metadata;
 mod outage;
 mod receive;
@@ -54,7 +55,7 @@ pub(super) struct Options {
     pub(super) message_bytes_max: usize,
     /// The limit on concurrent calls by all gateway clients together, as in etcd. Zero means no limit.
     pub(super) calls_max: u32,
-    /// The memory that the large messages of HTTP streams share.
+    /// The memory that the large messages of HTTP/1 streams and WebSockets share.
     pub(super) memory_bytes: Option<usize>,
     /// The budget for large JSON requests.
     pub(super) uploads: Option<Arc<Uploads>>,
@@ -134,6 +135,10 @@ async fn post(
     request: Request,
 ) -> Result<Response, Status> {
     let metadata = Metadata::parse(request.headers(), origin)?;
+    let envelope = Envelope::of(&route.method);
+    // Each piece becomes one HTTP chunk. Clients such as etcd3gw parse each chunk of a stream as one message.
+    let split =
+        if envelope == Envelope::Stream { Split::sparing(request.extensions()) } else { Split::Large };
     let length = request.body().size_hint().exact().and_then(|length| usize::try_from(length).ok());
     let mut input = gateway.input(route, &metadata, request.into_body().into_data_stream().boxed(), length);
     let first = if route.method.is_client_streaming() {
@@ -141,9 +146,8 @@ async fn post(
     } else {
         input.only_frame().await?
     };
-    let envelope = Envelope::of(&route.method);
     let result = match gateway.call(route, metadata, input, first).await {
-        Ok(reply) => respond(reply, envelope).await,
+        Ok(reply) => respond(reply, envelope, split).await,
         Err(status) => Err(status),
     };
     Ok(result.unwrap_or_else(|status| error_response(&status, envelope)))
@@ -151,11 +155,9 @@ async fn post(
 
 /// Waits for the first piece, because an error before it determines the HTTP status. An error in the body aborts the
 /// response: HTTP/1 closes the connection without the last chunk, and HTTP/2 resets the stream.
-async fn respond(mut reply: Reply, envelope: Envelope) -> Result<Response, Status> {
+async fn respond(mut reply: Reply, envelope: Envelope, split: Split) -> Result<Response, Status> {
     let headers = std::mem::take(&mut reply.headers);
-    // Each piece becomes one HTTP chunk. Clients such as etcd3gw parse each chunk of a stream as one message.
-    let mut rest =
-        reply.into_pieces(if envelope == Envelope::Stream { Split::Oversized } else { Split::Large });
+    let mut rest = reply.into_pieces(split);
     let body = match (envelope, rest.try_next().await?) {
         (Envelope::Unary, Some(whole)) if whole.ends_message => {
             // The call's status follows its message.

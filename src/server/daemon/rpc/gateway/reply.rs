@@ -3,6 +3,9 @@
 //! A large message is converted piece by piece as the client receives it, so it needs no more memory than over gRPC.
 //! Once a piece of a message is sent, a failure cannot be reported in JSON. The transport must then abort, so that
 //! the client does not take the part for the whole.
+//!
+//! Some clients parse each HTTP/1 chunk or WebSocket frame as a message, so they get a message whole if there is memory
+//! for it. A client that stalls with that memory is disconnected when another message needs it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,26 +14,23 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt};
-use http::HeaderMap;
+use http::{Extensions, HeaderMap};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
 use tonic::Status;
 
-use super::convert::{ReservedData, convert};
+use super::convert::convert;
 use super::encode::{self, Envelope};
 use super::receive::Receiver;
 use super::table::Route;
 use super::transcode::Transcoder;
-use crate::rpc::limits::reads::{
-    FRAME_BYTES, RESPONSE_STALL_TIMEOUT, Reservation, ResponseBudget, SMALL_BYTES,
-};
-use crate::rpc::limits::shares::{Account, Pass, Pool, Pooled};
-use crate::rpc::wire::refusals::RefusalCause;
+use crate::rpc::limits::reads::{FRAME_BYTES, Recipient, Reservation, ResponseBudget, SMALL_BYTES};
+use crate::rpc::limits::shares::{Account, Line};
 
 /// A whole message is in memory as protobuf and as JSON, which is larger.
 const WHOLE_MESSAGE_COPIES: usize = 3;
-/// JSON that the HTTP server has queued cannot be evicted, so the wait for its memory is limited.
-const MEMORY_TIMEOUT: Duration = Duration::from_secs(30);
+/// The longest wait for the memory of a whole message. It leaves time to disconnect the stalled clients that hold it.
+const MEMORY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A message in JSON, or a part of one.
 pub(super) struct JsonPiece {
@@ -42,12 +42,21 @@ pub(super) struct JsonPiece {
 pub(super) type Pieces = BoxStream<'static, Result<JsonPiece, Status>>;
 
 /// Which messages are split into pieces.
-#[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Split {
     /// All but the small ones.
     Large,
-    /// Only those that can never fit the gateway's memory budget. Any other waits for its memory.
-    Oversized,
+    /// Only those that do not get their memory from the gateway's budget.
+    Oversized(Arc<dyn Recipient>),
+}
+
+impl Split {
+    /// Keeps messages whole if the request has a [`Recipient`]. HTTP/2 has none, because it splits all data into frames.
+    pub(super) fn sparing(request: &Extensions) -> Split {
+        match request.get::<Arc<dyn Recipient>>() {
+            Some(recipient) => Split::Oversized(Arc::clone(recipient)),
+            None => Split::Large,
+        }
+    }
 }
 
 /// The response side of a call.
@@ -56,7 +65,7 @@ pub(super) struct Reply {
     pub(super) account: Arc<Account>,
     pub(super) route: &'static Route,
     pub(super) receiver: Receiver,
-    pub(super) memory: Arc<ResponseMemory>,
+    pub(super) memory: ResponseBudget,
     pub(super) interrupted: BoxFuture<'static, Status>,
     pub(super) _permit: OwnedSemaphorePermit,
 }
@@ -102,41 +111,52 @@ struct Messages {
     account: Arc<Account>,
     route: &'static Route,
     receiver: Receiver,
-    memory: Arc<ResponseMemory>,
+    memory: ResponseBudget,
     split: Split,
     /// The message whose first pieces have been returned.
     unfinished: Option<Transcoder>,
     _permit: OwnedSemaphorePermit,
 }
 
+/// The memory for converting a message at once, and the client that may hold it afterwards.
+struct WholeMessage {
+    reservation: Reservation,
+    recipient: Arc<dyn Recipient>,
+}
+
 impl Messages {
     async fn next_piece(&mut self) -> Result<Option<JsonPiece>, Status> {
         if let Some(transcoder) = self.unfinished.take() {
-            return self.convert_next(transcoder, None).await.map(Some);
+            return self.convert_next(transcoder, FRAME_BYTES, None).await.map(Some);
         }
         let Some(length) = self.receiver.next_length().await? else { return Ok(None) };
-        let whole = match self.split {
-            _ if length <= SMALL_BYTES => Some(ResponsePermit::default()),
-            Split::Large => None,
-            Split::Oversized => self.memory.reserve_whole(&self.account, length).await?,
+        let whole = match &self.split {
+            Split::Oversized(recipient) if length > SMALL_BYTES => {
+                let reservation = reserve_whole(&self.memory, self.account.line(), length).await;
+                reservation.map(|reservation| WholeMessage { reservation, recipient: Arc::clone(recipient) })
+            }
+            _ => None,
         };
-        self.convert_next(Transcoder::new(&self.route.method, length), whole).await.map(Some)
+        let bytes_max = if whole.is_some() || length <= SMALL_BYTES { length } else { FRAME_BYTES };
+        self.convert_next(Transcoder::new(&self.route.method, length), bytes_max, whole).await.map(Some)
     }
 
-    /// Converts the whole message if it has the memory for that, and otherwise its next piece.
+    /// Converts up to `bytes_max` of the message.
     async fn convert_next(
         &mut self,
         mut transcoder: Transcoder,
-        whole: Option<ResponsePermit>,
+        bytes_max: usize,
+        whole: Option<WholeMessage>,
     ) -> Result<JsonPiece, Status> {
         let missing_bytes = transcoder.missing_bytes();
-        let length = if whole.is_some() { missing_bytes } else { missing_bytes.min(FRAME_BYTES) };
+        let length = missing_bytes.min(bytes_max);
         let protobuf = self.receiver.read(length).await?;
         let conversion = move || {
-            let data = transcoder.push(&protobuf)?.into_bytes();
-            let mut permit = whole.unwrap_or_default();
-            permit.shrink_to(data.len());
-            Ok((Bytes::from_owner(ReservedData { data, _memory: permit }), transcoder))
+            let mut json = Bytes::from(transcoder.push(&protobuf)?);
+            if let Some(WholeMessage { reservation, recipient }) = whole {
+                json = reservation.attach_for(json, recipient);
+            }
+            Ok((json, transcoder))
         };
         let (json, transcoder) = convert(self.account.line(), length, conversion).await?;
         let ends_message = length == missing_bytes;
@@ -145,80 +165,32 @@ impl Messages {
     }
 }
 
-/// The memory for whole messages. A stalled client keeps its part, so taking turns would not protect other accounts.
-pub(super) struct ResponseMemory {
-    total: ResponseBudget,
-    shares: Option<Arc<Pool>>,
-}
-
-impl ResponseMemory {
-    pub(super) fn new(bytes: Option<usize>) -> Self {
-        ResponseMemory {
-            total: ResponseBudget::new(bytes, RESPONSE_STALL_TIMEOUT),
-            shares: bytes.map(|bytes| Pool::within(Pooled::JsonResponses, bytes)),
-        }
+/// Waits for the memory to convert a message of `length` bytes at once. Returns `None` if it can never fit, or if other
+/// clients keep it for too long.
+async fn reserve_whole(memory: &ResponseBudget, line: Line, length: usize) -> Option<Reservation> {
+    let bytes = length.saturating_mul(WHOLE_MESSAGE_COPIES);
+    if !memory.can_hold(bytes) {
+        return None;
     }
-
-    /// Waits for the memory to convert a message of `length` bytes at once. Returns `None` if it can never fit.
-    async fn reserve_whole(
-        &self,
-        account: &Account,
-        length: usize,
-    ) -> Result<Option<ResponsePermit>, Status> {
-        let bytes = length.saturating_mul(WHOLE_MESSAGE_COPIES);
-        if !self.total.can_hold(bytes) {
-            return Ok(None);
-        }
-        timeout(MEMORY_TIMEOUT, self.reserve(account, bytes)).await.map(Some).map_err(|_| {
-            RefusalCause::GatewayMemoryTimeout
-                .status("kvorum: timed out waiting for memory that slow gateway clients hold")
-        })
-    }
-
-    async fn reserve(&self, account: &Account, bytes: usize) -> ResponsePermit {
-        let Some(shares) = &self.shares else { return ResponsePermit::default() };
-        let share = shares.promise(account, bytes).await;
-        ResponsePermit { reservation: self.total.reserve(bytes).await, share }
-    }
-}
-
-#[derive(Default)]
-struct ResponsePermit {
-    reservation: Reservation,
-    share: Option<Pass<Pool>>,
-}
-
-impl ResponsePermit {
-    fn shrink_to(&mut self, bytes: usize) {
-        self.reservation.shrink_to(bytes);
-        if let Some(share) = &mut self.share {
-            share.shrink_to(bytes);
-        }
-    }
+    timeout(MEMORY_TIMEOUT, memory.reserve_for(line, bytes)).await.ok()
 }
 
 #[cfg(test)]
 mod tests {
-    use futures::FutureExt;
-
     use super::*;
+    use crate::rpc::limits::reads::RESPONSE_STALL_TIMEOUT;
 
     const MIB: usize = 1 << 20;
 
-    #[tokio::test]
-    async fn the_unread_responses_of_a_runaway_leave_memory_for_another_account() {
-        let memory = ResponseMemory::new(Some(20 * MIB));
-        let [runaway, quiet] = <[Account; 2]>::default();
-        let mut unread =
-            Vec::from_iter(std::iter::from_fn(|| memory.reserve(&runaway, 4 * MIB).now_or_never()));
-        assert_eq!(unread.len(), 4);
-        let mut waiter = Box::pin(memory.reserve(&runaway, 3 * MIB));
-        assert!(waiter.as_mut().now_or_never().is_none());
-        assert!(memory.reserve(&quiet, 4 * MIB).now_or_never().is_some());
-
-        unread[0].shrink_to(MIB);
-        assert!(waiter.now_or_never().is_some());
-        drop(unread);
-        assert_eq!(memory.shares.as_ref().unwrap().promised(), 0);
+    #[tokio::test(start_paused = true)]
+    async fn a_message_is_split_if_it_cannot_fit_or_its_memory_stays_in_use() {
+        assert!(MEMORY_TIMEOUT >= 2 * RESPONSE_STALL_TIMEOUT);
+        let memory = ResponseBudget::new(Some(16 * MIB), RESPONSE_STALL_TIMEOUT);
+        assert!(reserve_whole(&memory, Line(0), 5 * MIB).await.is_none());
+        let in_use = reserve_whole(&memory, Line(0), 4 * MIB).await;
+        assert!(in_use.is_some());
+        assert!(reserve_whole(&memory, Line(0), 4 * MIB).await.is_none());
+        drop(in_use);
+        assert!(reserve_whole(&memory, Line(0), 4 * MIB).await.is_some());
     }
 }

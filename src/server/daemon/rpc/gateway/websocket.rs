@@ -1,6 +1,7 @@
-//! One gateway call over a WebSocket. Each response is one text message, which is fragmented if it is large.
+//! One gateway call over a WebSocket. Each response is one text message. It is one frame, as in etcd, unless it does
+//! not get the memory for that.
 //!
-//! axum validates the handshake, but its socket cannot send fragments, so this module uses tungstenite's.
+//! axum validates the handshake, but its socket has no place for `frame_writer`, so this module uses tungstenite's.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -19,14 +20,14 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
-use tokio_tungstenite::tungstenite::protocol::frame::Frame;
-use tokio_tungstenite::tungstenite::protocol::frame::coding::{CloseCode, Data, OpCode};
+use tokio_tungstenite::tungstenite::protocol::frame::coding::{CloseCode, Data};
 use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role, WebSocketConfig};
 use tokio_tungstenite::tungstenite::{self, Message};
 use tonic::Status;
 
 use super::call::{Gateway, Input};
 use super::encode::Envelope;
+use super::frame_writer::{FrameSlot, FrameWriter};
 use super::metadata::Metadata;
 use super::reply::{JsonPiece, Pieces, Split, with_error_message};
 use super::table::Route;
@@ -40,7 +41,7 @@ const READ_BUFFER_BYTES: usize = 4096;
 const UNSENT_PONGS_MAX: usize = 64;
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
-type WebSocket = WebSocketStream<TokioIo<Upgraded>>;
+type WebSocket = WebSocketStream<FrameWriter<TokioIo<Upgraded>>>;
 
 pub(super) fn is_upgrade(headers: &HeaderMap) -> bool {
     headers.get(header::UPGRADE).is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"websocket"))
@@ -57,6 +58,7 @@ pub(super) async fn upgrade(
     if let Some(token) = browser_token(&head.headers) {
         metadata.headers.insert(header::AUTHORIZATION, token);
     }
+    let split = Split::sparing(&head.extensions);
     let connection = head.extensions.get::<OnUpgrade>().cloned();
     let handshake = match WebSocketUpgrade::from_request_parts(&mut head, &()).await {
         Ok(handshake) => handshake.protocols([BEARER]),
@@ -71,8 +73,10 @@ pub(super) async fn upgrade(
         .max_message_size(Some(bytes_max(&gateway)));
     tokio::spawn(async move {
         let Ok(connection) = connection.await else { return };
-        let socket = WebSocket::from_raw_socket(TokioIo::new(connection), Role::Server, Some(config)).await;
-        serve(gateway, route, metadata, socket).await;
+        let slot = FrameSlot::default();
+        let writer = FrameWriter { stream: TokioIo::new(connection), slot: slot.clone() };
+        let socket = WebSocket::from_raw_socket(writer, Role::Server, Some(config)).await;
+        serve(gateway, route, metadata, split, socket, slot).await;
     });
     Ok((
         StatusCode::SWITCHING_PROTOCOLS,
@@ -107,14 +111,21 @@ fn is_same_origin(headers: &HeaderMap) -> bool {
     authority.zip(headers.get(header::HOST)).is_some_and(|((_, authority), host)| host == authority)
 }
 
-async fn serve(gateway: Arc<Gateway>, route: &'static Route, metadata: Metadata, socket: WebSocket) {
+async fn serve(
+    gateway: Arc<Gateway>,
+    route: &'static Route,
+    metadata: Metadata,
+    split: Split,
+    socket: WebSocket,
+    slot: FrameSlot,
+) {
     let (mut sink, mut source) = socket.split();
     let (requests, chunks) = mpsc::channel(1);
     let input = gateway.input(route, &metadata, ReceiverStream::new(chunks).map(Ok).boxed(), None);
     let (pongs, unsent_pongs) = mpsc::channel(UNSENT_PONGS_MAX);
-    let pieces = stream::once(call(&gateway, route, metadata, input)).flatten();
+    let pieces = stream::once(call(&gateway, route, metadata, input, split)).flatten();
     let (code, reason) = tokio::select! {
-        result = send(&mut sink, pieces, unsent_pongs) => match result {
+        result = send(&mut sink, &slot, pieces, unsent_pongs) => match result {
             Ok(()) => (CloseCode::Normal, String::new()),
             Err(status) => (CloseCode::Error, format!("the response broke off with code {}", i32::from(status.code()))),
         },
@@ -133,7 +144,13 @@ async fn serve(gateway: Arc<Gateway>, route: &'static Route, metadata: Metadata,
 }
 
 /// Returns the responses of a call, followed by its error if it fails.
-async fn call(gateway: &Gateway, route: &'static Route, metadata: Metadata, mut input: Input) -> Pieces {
+async fn call(
+    gateway: &Gateway,
+    route: &'static Route,
+    metadata: Metadata,
+    mut input: Input,
+    split: Split,
+) -> Pieces {
     let result = match input.next_frame().await {
         Ok(first) => gateway.call(route, metadata, input, first).await,
         Err(status) => {
@@ -142,7 +159,7 @@ async fn call(gateway: &Gateway, route: &'static Route, metadata: Metadata, mut 
         }
     };
     let pieces = match result {
-        Ok(reply) => reply.into_pieces(Split::Large),
+        Ok(reply) => reply.into_pieces(split),
         Err(status) => stream::iter([Err(status)]).boxed(),
     };
     with_error_message(pieces, Envelope::of(&route.method))
@@ -151,6 +168,7 @@ async fn call(gateway: &Gateway, route: &'static Route, metadata: Metadata, mut 
 /// Sends each piece as a frame, and flushes the pongs, until the client has gone. Fails if a message breaks off.
 async fn send(
     sink: &mut SplitSink<WebSocket, Message>,
+    slot: &FrameSlot,
     pieces: impl Stream<Item = Result<JsonPiece, Status>>,
     mut unsent_pongs: mpsc::Receiver<()>,
 ) -> Result<(), Status> {
@@ -168,7 +186,11 @@ async fn send(
         if ends_message {
             json.truncate(json.trim_ascii_end().len());
         }
-        if sink.send(Message::Frame(Frame::message(json, OpCode::Data(kind), ends_message))).await.is_err() {
+        if sink.flush().await.is_err() {
+            break;
+        }
+        slot.put(kind, ends_message, json);
+        if sink.flush().await.is_err() {
             break;
         }
         kind = if ends_message { Data::Text } else { Data::Continue };

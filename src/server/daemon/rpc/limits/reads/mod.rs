@@ -7,6 +7,7 @@
 mod budget;
 mod lazy;
 mod transfer;
+mod waiters;
 
 use std::num::NonZero;
 use std::sync::Arc;
@@ -17,6 +18,7 @@ use kvorum_state::mvcc::{Store, TxnOp};
 use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 
+pub(crate) use self::budget::Recipient;
 pub(in crate::rpc) use self::budget::{Reservation, ResponseBudget};
 pub(in crate::rpc) use self::lazy::{LazyMessage, Pause, REREAD_INTERVAL, event_len, kvs_len};
 pub(in crate::rpc) use self::transfer::{Frames, send_encoded};

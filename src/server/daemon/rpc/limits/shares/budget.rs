@@ -112,7 +112,6 @@ impl Drop for Holding {
 pub(in crate::rpc) enum Pooled {
     Uploads,
     JsonUploads,
-    JsonResponses,
     Elements,
 }
 
@@ -141,23 +140,6 @@ impl Pool {
         Arc::new(Pool { kind, budget, promised: AtomicUsize::new(0), permits })
     }
 
-    /// Returns a pool whose budget and reserve add up to `total`.
-    pub(in crate::rpc) fn within(kind: Pooled, total: usize) -> Arc<Pool> {
-        Pool::new(kind, (total / (HELD_PER_FREE + 1) * HELD_PER_FREE) as u64)
-    }
-
-    /// Waits until `amount` is within the account's share. The caller must bound the total of all accounts.
-    pub(in crate::rpc) async fn promise(
-        self: &Arc<Self>,
-        account: &Account,
-        amount: usize,
-    ) -> Option<Pass<Pool>> {
-        match account.pooled[self.kind as usize].enter(self, amount) {
-            Ok(pass) => Some(pass),
-            Err(queued) => account.wait(queued).await.ok(),
-        }
-    }
-
     /// Waits until `amount` fits. A request that is larger than the budget takes all of it.
     pub(in crate::rpc) async fn acquire(
         self: &Arc<Self>,
@@ -165,7 +147,10 @@ impl Pool {
         amount: usize,
     ) -> Option<PoolPermit> {
         let amount = amount.min(self.budget);
-        let pass = self.promise(account, amount).await?;
+        let pass = match account.pooled[self.kind as usize].enter(self, amount) {
+            Ok(pass) => pass,
+            Err(queued) => account.wait(queued).await.ok()?,
+        };
         let permit = match self.permits.clone().try_acquire_many_owned(amount as u32) {
             Ok(permit) => permit,
             Err(_) => self.permits.clone().acquire_many_owned(amount as u32).await.ok()?,

@@ -77,16 +77,6 @@ pub(in crate::rpc) struct Pass<L: Limit> {
     ticket: L::Ticket,
 }
 
-impl<L: Limit<Ticket = ()>> Pass<L> {
-    /// Gives back what exceeds `cost`, by splitting it off as a pass of its own.
-    pub(in crate::rpc) fn shrink_to(&mut self, cost: usize) {
-        let excess = self.cost.saturating_sub(cost);
-        self.cost -= excess;
-        self.gate.0.lock().held.calls += 1;
-        drop(Pass { gate: self.gate.clone(), limit: self.limit.clone(), cost: excess, ticket: () });
-    }
-}
-
 impl<L: Limit> Drop for Pass<L> {
     fn drop(&mut self) {
         let (mut line, mut admitted) = (self.gate.0.lock(), Vec::new());

@@ -8,8 +8,9 @@
 //! | Time on the API threads | The account that has used the least goes first | `limits::scheduler` |
 //! | Writes in flight | A window for each account, while several users are active | `writes` |
 //! | Calls, streams and watchers | An account holds at most four times what is free. More is refused | `budget` |
-//! | Large requests and JSON responses | The same share, but a request waits for it | `budget` |
-//! | Long scans, disk reads, JSON conversions and the memory for responses | Accounts take turns | `turns` |
+//! | Large requests | The same share, but a request waits for it | `budget` |
+//! | Long scans, disk reads and JSON conversions | Accounts take turns | `turns` |
+//! | The memory for responses | Accounts take turns | `reads::waiters` |
 //! | Password hashes and signatures | User names take turns, and so do unverified tokens | `access::workers` |
 //! | TLS handshakes | IP addresses take turns, because the user is not known yet | `server::handshake` |
 //!
@@ -30,7 +31,6 @@ use parking_lot::Mutex;
 
 pub(in crate::rpc) use self::budget::{Budget, Held, Holding, Pool, PoolPermit, Pooled};
 use self::gate::AccountGate;
-pub(in crate::rpc) use self::gate::Pass;
 pub(crate) use self::turns::{Line, Turns};
 use self::writes::WriteWindow;
 use super::scheduler::{Flow, Group};
