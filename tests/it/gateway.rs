@@ -285,6 +285,20 @@ fn a_page_of_another_origin_is_refused_unless_cors_lists_it() {
 }
 
 #[test]
+fn a_page_whose_name_resolves_to_loopback_is_refused_unless_the_name_is_configured() {
+    kvorum_test(LIMIT, async |ctx| {
+        let (_cluster, gateway) = start(ctx, &["--cors=http://listed.test:2379"]).await;
+        for (host, status) in [("site.test:2379", 403), ("listed.test:2379", 200), ("localhost:2379", 200)] {
+            let page = gateway.with_header("origin", &format!("http://{host}"));
+            post(&page.with_header("host", host), "/v3/kv/range", KEY, status).await;
+            let proxied = page.with_header("x-forwarded-host", &format!("{host}, proxy.test"));
+            post(&proxied, "/v3/kv/range", KEY, status).await;
+            assert_eq!(proxied.try_websocket("/v3/watch").await.is_ok(), status == 200, "{host}");
+        }
+    });
+}
+
+#[test]
 fn flags_restrict_or_disable_the_gateway() {
     kvorum_test(LIMIT, async |ctx| {
         let mut cluster = Cluster::prepare(ctx, ClusterConfig { members: 1, ..ClusterConfig::default() });

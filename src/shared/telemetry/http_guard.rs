@@ -3,8 +3,12 @@
 //!
 //! CORS headers only keep a page from reading a response. The browser still sends a form-like POST or opens a WebSocket,
 //! so the guard refuses those itself. A page of any origin may read the routes beside the gateway, which show no keys.
+//!
+//! An origin is the member's own if the request is addressed to it. A site can also point its name at a loopback
+//! address, which is called DNS rebinding. On such a connection, an `http://` origin must therefore have a known name.
 
 use std::borrow::Cow;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use axum::Router;
@@ -23,11 +27,17 @@ pub struct Guard {
     pub origins: Vec<String>,
     /// `None` allows every host name.
     pub hosts: Option<Vec<String>>,
+    /// The hosts of the member's client URLs.
+    pub names: Vec<String>,
 }
 
 /// Marks a request that arrived over TLS. The host whitelist does not apply, because TLS prevents DNS rebinding.
 #[derive(Clone, Copy, Debug)]
 pub struct Encrypted;
+
+/// Marks a request that arrived without TLS at a loopback address.
+#[derive(Clone, Copy, Debug)]
+pub struct Loopback;
 
 /// Puts the guard in front of HTTP routes, and etcd's answer for paths that nobody serves behind them.
 pub fn guarded(routes: Router, guard: Guard) -> Router {
@@ -100,7 +110,7 @@ fn find_refused_origin<'a>(guard: &Guard, request: &'a Request) -> Option<Cow<'a
     let is_public = matches!(*request.method(), Method::GET | Method::HEAD) && !is_for_gateway(request);
     let is_allowed = is_public
         || !may_be_from_browser(&origin)
-        || is_own_origin(&origin, request)
+        || is_own_origin(guard, &origin, request)
         || guard.origins.iter().any(|listed| listed == ANY_ORIGIN || is_same_origin(listed, &origin));
     (!is_allowed).then_some(origin)
 }
@@ -115,13 +125,36 @@ fn may_be_from_browser(origin: &str) -> bool {
     }
 }
 
-/// Ignores the scheme, because a proxy may have terminated TLS. A page cannot set `X-Forwarded-Host` on a WebSocket, nor
-/// on another request unless its preflight has passed.
-fn is_own_origin(origin: &str, request: &Request) -> bool {
-    let Some((scheme, _)) = origin.split_once("://") else { return false };
-    let named = ["host", "x-forwarded-host"].map(|name| request.headers().get(name)?.to_str().ok());
-    let mut targets = named.into_iter().flatten().chain(request.uri().authority().map(Authority::as_str));
-    targets.any(|target| is_same_origin(&format!("{scheme}://{target}"), origin))
+/// Accepts any scheme, because a proxy may have terminated TLS. A page of another origin cannot set `X-Forwarded-Host`
+/// on a WebSocket, nor on another request unless its preflight has passed.
+fn is_own_origin(guard: &Guard, origin: &str, request: &Request) -> bool {
+    let Some((scheme, authority)) = origin.split_once("://") else { return false };
+    let may_be_rebound =
+        scheme.eq_ignore_ascii_case("http") && request.extensions().get::<Loopback>().is_some();
+    if may_be_rebound && !is_own_name(guard, without_port(authority)) {
+        return false;
+    }
+    let headers = request.headers();
+    // Each proxy adds the host that it was asked for, to the list or as another header.
+    let named = headers.get(header::HOST).into_iter().chain(headers.get_all("x-forwarded-host"));
+    let named = named.filter_map(|value| value.to_str().ok()).flat_map(|list| list.split(','));
+    let mut targets = named.chain(request.uri().authority().map(Authority::as_str));
+    targets.any(|target| is_same_origin(&format!("{scheme}://{}", target.trim()), origin))
+}
+
+/// Returns whether `name` is configured, or is one that no site's DNS controls.
+fn is_own_name(guard: &Guard, name: &str) -> bool {
+    let mut configured = guard.names.iter().chain(guard.hosts.iter().flatten());
+    name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
+        || name.eq_ignore_ascii_case("localhost")
+        || configured.any(|own| own.eq_ignore_ascii_case(name))
+}
+
+fn without_port(authority: &str) -> &str {
+    match authority.rsplit_once(':') {
+        Some((name, port)) if port.chars().all(|c| c.is_ascii_digit()) => name,
+        _ => authority,
+    }
 }
 
 /// `--cors` needs a port, but a browser omits the default one.
@@ -136,11 +169,7 @@ fn is_same_origin(one: &str, other: &str) -> bool {
 fn allows_host(guard: &Guard, request: &Request) -> bool {
     let Some(hosts) = &guard.hosts else { return true };
     let host = request.headers().get(header::HOST).and_then(|host| host.to_str().ok());
-    let host = host.or(request.uri().host()).unwrap_or_default();
-    let name = match host.rsplit_once(':') {
-        Some((name, port)) if port.chars().all(|c| c.is_ascii_digit()) => name,
-        _ => host,
-    };
+    let name = without_port(host.or(request.uri().host()).unwrap_or_default());
     hosts.iter().any(|allowed| allowed == name)
 }
 
@@ -208,7 +237,7 @@ mod tests {
 
     #[tokio::test]
     async fn only_listed_origins_are_told_that_they_may() {
-        let guard = Guard { origins: vec!["http://a.example:80".to_owned()], hosts: None };
+        let guard = Guard { origins: vec!["http://a.example:80".to_owned()], ..Guard::default() };
         let response = answer(guard.clone(), "GET", "/health", &[("origin", "http://a.example:80")]).await;
         assert_eq!(cors(&response), Some("http://a.example:80"));
         let response = answer(guard, "GET", "/health", &[("origin", "http://b.example:80")]).await;
@@ -238,8 +267,10 @@ mod tests {
             ("https://app.example:443", "db:2379", "http://app.example", true),
             ("https://app.example:443", "db:2379", "https://app.example:80", true),
         ] {
-            let guard =
-                Guard { origins: listed.split_terminator(',').map(String::from).collect(), hosts: None };
+            let guard = Guard {
+                origins: listed.split_terminator(',').map(String::from).collect(),
+                ..Guard::default()
+            };
             let headers = [("host", host), ("origin", origin)];
             for (method, path) in [
                 ("POST", "/v3/kv/put"),
@@ -262,9 +293,65 @@ mod tests {
         assert_eq!(answer(Guard::default(), "OPTIONS", "/v3/watch", &proxied).await.status(), StatusCode::OK);
     }
 
+    fn is_served(guard: &Guard, is_loopback: bool, headers: &[(&str, &str)]) -> bool {
+        let mut request = Request::post("/v3/kv/range");
+        if is_loopback {
+            request = request.extension(Loopback);
+        }
+        for (name, value) in headers {
+            request = request.header(*name, *value);
+        }
+        let request = request.body(Body::empty()).unwrap();
+        find_refused_origin(guard, &request).is_none()
+    }
+
+    #[test]
+    fn on_loopback_an_http_origin_needs_an_address_or_a_known_name() {
+        let guard = Guard {
+            origins: vec!["http://listed.example:2379".to_owned()],
+            hosts: Some(vec!["whitelisted.example".to_owned()]),
+            names: vec!["db.example".to_owned()],
+        };
+        for (origin, is_known) in [
+            ("http://127.0.0.1:2379", true),
+            ("http://[::1]:2379", true),
+            ("http://[::1]", true),
+            ("http://localhost:2379", true),
+            ("http://DB.example:2379", true),
+            ("http://whitelisted.example", true),
+            ("http://listed.example:2379", true),
+            ("https://site.example", true),
+            ("http://site.example:2379", false),
+            ("http://localhost.site.example:2379", false),
+            ("http://127.0.0.1.site.example", false),
+        ] {
+            let (_, host) = origin.split_once("://").unwrap();
+            for name in ["host", "x-forwarded-host"] {
+                let headers = [(name, host), ("origin", origin)];
+                assert_eq!(is_served(&guard, true, &headers), is_known, "{origin} in {name}");
+                assert!(is_served(&guard, false, &headers), "{origin} in {name}");
+            }
+        }
+        assert!(!is_served(&guard, true, &[("host", "localhost:2379"), ("origin", "http://localhost:8080")]));
+    }
+
+    #[test]
+    fn each_forwarded_host_counts() {
+        for (origin, is_own) in [
+            ("https://ui", true),
+            ("https://proxy:8443", true),
+            ("https://last", true),
+            ("https://proxy", false),
+        ] {
+            let headers =
+                [("x-forwarded-host", "ui, proxy:8443"), ("x-forwarded-host", "last"), ("origin", origin)];
+            assert_eq!(is_served(&Guard::default(), true, &headers), is_own, "{origin}");
+        }
+    }
+
     #[tokio::test]
     async fn only_listed_host_names_are_served_except_over_grpc_or_tls() {
-        let guard = Guard { origins: Vec::new(), hosts: Some(vec!["etcd.local".to_owned()]) };
+        let guard = Guard { hosts: Some(vec!["etcd.local".to_owned()]), ..Guard::default() };
         let status = |host: &'static str, kind: &'static str| {
             let guard = guard.clone();
             async move {

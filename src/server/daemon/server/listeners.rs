@@ -200,8 +200,11 @@ impl Ports {
         metrics: &Metrics,
     ) -> rpc::DrainControl {
         let rpc::Routers { grpc, methods, gateway, forwarder, drain } =
-            services(config, identity, member, metrics)
-                .routers(migration_settings(config), self.audit.clone());
+            services(config, identity, member, metrics).routers(
+                migration_settings(config),
+                self.audit.clone(),
+                config.distributed_tracing.as_ref(),
+            );
         self.facts.replace(Arc::new(Running {
             raft: member.raft.clone(),
             state: member.state.clone(),
@@ -289,7 +292,9 @@ impl Ports {
 }
 
 fn guard(config: &Config) -> Guard {
-    Guard { origins: config.cors.clone(), hosts: config.host_whitelist.clone() }
+    let urls = config.advertise_client.iter().chain(&config.listen.client).chain(&config.listen.client_http);
+    let names = urls.map(|url| url.host().to_owned()).collect();
+    Guard { origins: config.cors.clone(), hosts: config.host_whitelist.clone(), names }
 }
 
 /// Returns the gateway of a member that is not running. A disabled gateway has no routes in any state.

@@ -16,7 +16,7 @@ use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use hyper_util::service::TowerToHyperService;
-use kvorum_telemetry::http_guard::Encrypted;
+use kvorum_telemetry::http_guard::{Encrypted, Loopback};
 use kvorum_telemetry::logs;
 use kvorum_tls::{PeerIdentity, Protocol, Socket, Stream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -34,7 +34,7 @@ use super::socket::Listener;
 use super::unread_body::drain_on_drop;
 use super::{authority, header_trace, hold};
 use crate::rpc::refusals::Reconnect;
-use crate::rpc::{self, MethodTable};
+use crate::rpc::{self, MethodTable, Recipient};
 
 /// The protocol's maximum, so that only the stream windows slow a client.
 ///
@@ -274,12 +274,14 @@ pub(super) async fn serve_connection(mut stream: Stream, slot: ConnectionSlot, s
         if is_offered { tokio::time::sleep(hold::OFFER_TIME).await } else { close.cancelled().await }
     };
     let is_tls = stream.is_tls();
+    let is_plain_loopback = !is_tls && is_to_loopback(stream.socket());
     let certificate = stream.peer_names();
     let remote = stream.socket().remote_address().ok().flatten();
     let origin = rpc::Origin::new(remote, certificate.as_ref(), Reconnect::new(close.clone()));
     let identity = certificate.map(|names| PeerIdentity { common_name: names.common_name.into() });
     let routes = TowerToHyperService::new(current.routes.clone());
     let (methods, footprint) = (current.methods.clone(), slot.client.footprint.clone());
+    let client = slot.client.clone();
     let turns = Arc::new(Semaphore::new(UNBUDGETED_CALLS_MAX as usize));
     let service = service_fn(move |mut request: hyper::Request<Incoming>| {
         header_trace::trace(&request);
@@ -295,13 +297,20 @@ pub(super) async fn serve_connection(mut stream: Stream, slot: ConnectionSlot, s
         let has_budget = method.is_some() || request.uri().path().starts_with("/v3");
         let turn = (!has_budget).then(|| call.clone().take_turn(turns.clone()));
         let respond = |response: http::Response<Body>| response.map(|body| call.respond(body));
-        let request = drain_on_drop(request.map(Body::new));
+        let mut request = drain_on_drop(request.map(Body::new));
         if is_offered && request.uri().path() != hold::KEEP_ALIVE_PATH {
             return Box::pin(hold::refuse(request)).map_ok(respond).left_future();
         }
         let response = match method {
             Some(method) => Box::pin(method.clone().serve(request)).left_future(),
             None => {
+                if is_plain_loopback {
+                    request.extensions_mut().insert(Loopback);
+                }
+                if request.version() != http::Version::HTTP_2 {
+                    let recipient: Arc<dyn Recipient> = client.clone();
+                    request.extensions_mut().insert(recipient);
+                }
                 let response = routes.call(request);
                 Box::pin(OptionFuture::from(turn).then(|_| response)).right_future()
             }
@@ -337,6 +346,12 @@ pub(super) async fn serve_connection(mut stream: Stream, slot: ConnectionSlot, s
     if let Err(error) = ended.unwrap_or_else(|error| Err(error.into())) {
         tracing::debug!(remote_addr = remote.map(tracing::field::display), %error, "connection ended");
     }
+}
+
+/// Returns whether the client has connected to a loopback address, which a listener on all addresses also has.
+fn is_to_loopback(socket: &Socket) -> bool {
+    let Socket::Tcp(socket) = socket else { return false };
+    socket.local_addr().is_ok_and(|address| address.ip().to_canonical().is_loopback())
 }
 
 /// Polls `connection` to its end, and calls `shut_down` when `over` resolves.
