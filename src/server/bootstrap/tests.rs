@@ -122,6 +122,7 @@ fn machines(count: usize) -> Vec<Machine> {
             managed: false,
             await_grant: false,
             wait_until_added: false,
+            discarded_verification: None,
             peer_hints: Default::default(),
             hold: false,
             standby: false,

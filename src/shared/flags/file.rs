@@ -164,11 +164,16 @@ fn read_map(
             Some(_) if node.text() == Some("") => {}
             Some(_) if key == "initial-cluster" && node.text() == Some(DEFAULT_INITIAL_CLUSTER) => {}
             // Applying a key that etcd ignores could lock out clients that etcd accepts.
-            Some(flag) if section == Section::Top && has_security_key(flag) => settings.note(Note::Skipped {
-                setting: written.to_string(),
-                reason: "TLS settings belong in client-transport-security or peer-transport-security"
-                    .to_owned(),
-            }),
+            Some(flag) if section == Section::Top && has_security_key(flag) => {
+                if is_on(node) && convert(flag.kind, node) != Ok(Value::Bool(false)) {
+                    settings.misplaced.insert(current_name(flag));
+                }
+                settings.note(Note::Skipped {
+                    setting: written.to_string(),
+                    reason: "TLS settings belong in client-transport-security or peer-transport-security"
+                        .to_owned(),
+                });
+            }
             Some(flag) if section.is_primary(&key, flag) => {
                 let value = convert(flag.kind, node)
                     .or_else(|problem| match flag.kind {
@@ -203,9 +208,14 @@ fn read_map(
     Ok(())
 }
 
+/// Returns the flag's name, or the name that has replaced it.
+fn current_name(flag: &Flag) -> &'static str {
+    if let Effect::SameAs(target) = flag.effect { target } else { flag.name }
+}
+
 /// Whether a key of one of the transport security maps sets `flag`.
 fn has_security_key(flag: &Flag) -> bool {
-    let name = if let Effect::SameAs(target) = flag.effect { target } else { flag.name };
+    let name = current_name(flag);
     let sections = [Section::ClientSecurity, Section::PeerSecurity];
     SECURITY_KEYS.iter().any(|key| sections.iter().any(|section| section.flag_name(key) == name))
 }

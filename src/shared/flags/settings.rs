@@ -1,6 +1,6 @@
 //! What a server was given: every flag's value, where it came from, and what is to be said about it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::gates::{GATES, Gate};
 use super::read::Error;
@@ -17,6 +17,8 @@ pub struct Settings {
     notes: Vec<Note>,
     /// `client-transport-security.allowed-cn`, which has no flag.
     pub(super) client_allowed_cn: Vec<String>,
+    /// The TLS flags that a file turns on at its top level, where they have no effect.
+    pub(super) misplaced: BTreeSet<&'static str>,
 }
 
 /// Something to log once at the start.
@@ -157,6 +159,11 @@ impl Settings {
     /// The common names that client certificates may have. Only a configuration file can set them.
     pub fn client_allowed_cn(&self) -> &[String] {
         &self.client_allowed_cn
+    }
+
+    /// Whether a file turns this TLS flag on outside its transport security map, where it has no effect.
+    pub fn is_misplaced(&self, name: &str) -> bool {
+        self.misplaced.contains(name)
     }
 
     /// Whether the flag was given at all, its default included.

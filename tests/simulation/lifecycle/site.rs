@@ -130,6 +130,7 @@ impl Site {
             managed: true,
             await_grant: false,
             wait_until_added: false,
+            discarded_verification: None,
             peer_hints: Default::default(),
             hold: false,
             standby: false,

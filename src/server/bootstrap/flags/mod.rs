@@ -43,6 +43,8 @@ pub struct BootstrapFlags {
     pub max_feature_level: FeatureLevel,
     /// How long to wait for a discovery service or for complete SRV records.
     pub patience: Duration,
+    /// Why a requested verification of certificates does not take place. The member then creates no cluster.
+    pub discarded_verification: Option<String>,
 }
 
 /// Where the members are listed.

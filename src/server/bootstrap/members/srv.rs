@@ -274,6 +274,7 @@ mod tests {
             managed: false,
             await_grant: false,
             wait_until_added: false,
+            discarded_verification: None,
             peer_hints: Default::default(),
             hold: false,
             standby: false,

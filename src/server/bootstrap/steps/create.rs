@@ -17,7 +17,7 @@ use crate::directory::identity::{
 };
 use crate::error::StartError;
 use crate::flags::initial_cluster::InitialCluster;
-use crate::flags::{BootstrapFlags, Source};
+use crate::flags::{BootstrapFlags, ClusterState, Source};
 use crate::members::initial_members::InitialMembers;
 use crate::peers::client::{Round, send_handshake};
 use crate::status::local_member::LocalMember;
@@ -58,7 +58,15 @@ pub(crate) async fn bootstrap(
             ));
         };
         let missing_grant = flags.why_grant_is_needed(mine.nonce).filter(|_| !local.is_granted());
-        match (handshake::decide(&mine, &plan, &replies), missing_grant) {
+        let decision = handshake::decide(&mine, &plan, &replies);
+        if let Some(discarded) = &flags.discarded_verification
+            && leads_to_new_cluster(&decision, flags.state)
+        {
+            return Err(StartError::invalid_config(format!(
+                "refusing to bootstrap a new cluster: {discarded}"
+            )));
+        }
+        match (decision, missing_grant) {
             (Decision::Create(_), Some(reason)) => log.report(local, ServerState::Hold, &reason, Vec::new()),
             (Decision::Create(formation), None) => {
                 // A round is void if the records changed during it. The next one follows at once.
@@ -94,6 +102,16 @@ pub(crate) async fn bootstrap(
             () = sleep(pause) => pause = (pause * 2).min(pause_max),
             () = local.met.notified() => pause = PAUSE_MIN,
         }
+    }
+}
+
+/// Returns whether the member is on its way into a new cluster. One that a running cluster has invited is joining,
+/// whatever its `--initial-cluster-state`.
+fn leads_to_new_cluster(decision: &Decision, state: ClusterState) -> bool {
+    match decision {
+        Decision::Create(_) => true,
+        Decision::Follow(_) | Decision::Wait(_) => state == ClusterState::New,
+        Decision::Join { .. } | Decision::DuplicateName(_) | Decision::Rejected(_) => false,
     }
 }
 

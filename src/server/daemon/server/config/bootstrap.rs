@@ -18,6 +18,7 @@ pub(super) fn first_start(
     name: &str,
     advertise_peer: &[HostUrl],
     mode: Option<&Mode>,
+    discarded_verification: Option<String>,
 ) -> Result<BootstrapFlags, String> {
     let state = match settings.text("initial-cluster-state").as_str() {
         "new" => ClusterState::New,
@@ -39,6 +40,7 @@ pub(super) fn first_start(
         hold: mode.map_or_else(|| settings.bool("kvorum-hold"), |mode| mode.hold),
         recover: recover(settings, mode)?,
         max_feature_level: max_feature_level(settings)?,
+        discarded_verification,
         patience: settings
             .duration("kvorum-discovery-timeout")
             .positive()

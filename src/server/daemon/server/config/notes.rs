@@ -28,6 +28,17 @@ pub(super) enum Advice {
     UnknownMetrics(String),
     SkippedCipherSuites(String),
     Warning(String),
+    /// A requested verification of certificates does not take place. A new cluster is refused with this.
+    DiscardedVerification(String),
+}
+
+/// Returns the warnings about discarded verifications as one text, if there are any.
+pub(super) fn discarded_verification(advice: &[Advice]) -> Option<String> {
+    let texts = advice.iter().filter_map(|advice| match advice {
+        Advice::DiscardedVerification(text) => Some(text.clone()),
+        _ => None,
+    });
+    texts.reduce(|first, next| format!("{first}; {next}"))
 }
 
 pub(super) fn log_note(note: &Note) {
@@ -88,7 +99,7 @@ pub(super) fn log_advice(advice: &Advice) {
         Advice::SkippedCipherSuites(cipher_suites) => {
             tracing::warn!(cipher_suites, "skipping unsupported cipher suites");
         }
-        Advice::Warning(text) => tracing::warn!("{text}"),
+        Advice::Warning(text) | Advice::DiscardedVerification(text) => tracing::warn!("{text}"),
         Advice::FromFile(path) => {
             tracing::info!(
                 path,

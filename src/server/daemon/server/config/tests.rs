@@ -151,6 +151,42 @@ fn ineffective_tls_flags_cause_a_warning() {
 }
 
 #[test]
+fn a_discarded_verification_is_passed_to_the_bootstrap() {
+    for (file, expected) in [
+        ("client-transport-security: {auto-tls: true}", None),
+        ("client-transport-security: {auto-tls: true, client-cert-auth: true}", Some("--auto-tls disables")),
+        ("peer-transport-security: {auto-tls: true, trusted-ca-file: a}", Some("--peer-auto-tls disables")),
+        ("peer-transport-security: {auto-tls: true, allowed-cn: [a]}", Some("--peer-auto-tls disables")),
+        ("client-transport-security: {auto-tls: true, cert-file: a, key-file: b, trusted-ca-file: c}", None),
+        ("client-cert-auth: true", Some("into client-transport-security as client-cert-auth")),
+        ("peer-trusted-ca-file: a", Some("into peer-transport-security as trusted-ca-file")),
+        ("peer-cert-allowed-cn: [a]", Some("into peer-transport-security as allowed-cn")),
+        ("client-cert-auth: false\npeer-client-cert-auth: 'no'\ntrusted-ca-file: ''\ncert-file: a", None),
+        ("client-cert-auth: true\nclient-transport-security: {trusted-ca-file: a}", None),
+        (
+            "client-cert-auth: true\npeer-transport-security: {trusted-ca-file: a}",
+            Some("as client-cert-auth"),
+        ),
+        // Without the CA file, the port would accept certificates from all of the system's CAs.
+        (
+            "trusted-ca-file: a\nclient-transport-security: {client-cert-auth: true}",
+            Some("as trusted-ca-file"),
+        ),
+    ] {
+        let config = Config::from_settings(&kvorum_flags::from_file(file).unwrap()).unwrap();
+        match (config.first_start.discarded_verification, expected) {
+            (Some(text), Some(expected)) => assert!(text.contains(expected), "{file}: {text}"),
+            (text, expected) => assert_eq!(text.as_deref(), expected, "{file}"),
+        }
+    }
+}
+
+#[test]
+fn the_version_contains_the_full_name_of_the_release() {
+    assert!(version().contains(&format!("\nGit SHA: {ETCD_VERSION}-kvorum.{KVORUM_VERSION}\n")));
+}
+
+#[test]
 fn the_flags_of_kubeadm_all_take_effect() {
     let config = config(
         "--advertise-client-urls=https://10.0.0.1:2379 --cert-file=server.crt --client-cert-auth=true

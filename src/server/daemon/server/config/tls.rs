@@ -63,11 +63,10 @@ impl TlsConfig {
         if !protocols.skipped_suites().is_empty() {
             advice.push(Advice::SkippedCipherSuites(protocols.skipped_suites().join(",")));
         }
-        let mut warn = |text| advice.push(Advice::Warning(text));
         let client =
-            TransportSecurity::parse(settings, CLIENT, settings.client_allowed_cn().to_vec(), &mut warn)?;
-        let peer =
-            TransportSecurity::parse(settings, PEER, settings.list("peer-cert-allowed-cn"), &mut warn)?;
+            TransportSecurity::parse(settings, CLIENT, settings.client_allowed_cn().to_vec(), advice)?;
+        let peer = TransportSecurity::parse(settings, PEER, settings.list("peer-cert-allowed-cn"), advice)?;
+        let mut warn = |text| advice.push(Advice::Warning(text));
         client.check(CLIENT, &[listen.client.as_slice(), &listen.client_http].concat(), &mut warn)?;
         peer.check(PEER, &listen.peer, &mut warn)?;
         if client.certificate.is_none()
@@ -99,10 +98,11 @@ impl TransportSecurity {
 
     fn parse(
         settings: &Settings,
-        Port { name, prefix }: Port,
+        port: Port,
         common_names: Vec<String>,
-        warn: &mut impl FnMut(String),
+        advice: &mut Vec<Advice>,
     ) -> Result<Self, String> {
+        let Port { name, prefix } = port;
         let hosts = settings.list(&format!("{name}-cert-allowed-hostname"));
         let security = TransportSecurity {
             certificate: key_pair(settings, prefix)?.map(Certificate::Files),
@@ -111,11 +111,13 @@ impl TransportSecurity {
             crl: path(settings, &format!("{name}-crl-file")),
             allowed: allowed_names(common_names, hosts)?,
         };
+        advice
+            .extend(security.find_misplaced_verification(settings, port).map(Advice::DiscardedVerification));
         if !settings.bool(&format!("{prefix}auto-tls")) {
             return Ok(security);
         }
         if security.certificate.is_some() {
-            warn(format!("ignoring {name} auto TLS since certs given"));
+            advice.push(Advice::Warning(format!("ignoring {name} auto TLS since certs given")));
             return Ok(security);
         }
         let years = match settings.uint("self-signed-cert-validity") {
@@ -125,13 +127,34 @@ impl TransportSecurity {
         };
         // etcd discards the other settings too.
         if security.verifies_clients() || security.restricts_clients() {
-            warn(format!(
+            advice.push(Advice::DiscardedVerification(format!(
                 "--{prefix}auto-tls disables the verification of {name} certificates; to verify them, set \
                  --{prefix}cert-file and --{prefix}key-file"
-            ));
+            )));
         }
         let certificate = Some(Certificate::SelfSigned { years });
         Ok(Self { certificate, client_cert_auth: false, ca: None, crl: None, allowed: AllowedNames::Any })
+    }
+
+    /// Describes a verification that a file asks for only at its top level.
+    fn find_misplaced_verification(
+        &self,
+        settings: &Settings,
+        Port { name, prefix }: Port,
+    ) -> Option<String> {
+        let restricts_names = self.allowed != AllowedNames::Any;
+        let keys = [
+            (format!("{prefix}client-cert-auth"), "client-cert-auth", self.verifies_clients()),
+            (format!("{prefix}trusted-ca-file"), "trusted-ca-file", self.ca.is_some()),
+            (format!("{name}-cert-allowed-cn"), "allowed-cn", restricts_names),
+            (format!("{name}-cert-allowed-hostname"), "allowed-hostname", restricts_names),
+        ];
+        let (flag, key, _) =
+            keys.into_iter().find(|(flag, _, is_in_effect)| !is_in_effect && settings.is_misplaced(flag))?;
+        Some(format!(
+            "{flag} has no effect at the top level of the configuration file; move it into \
+             {name}-transport-security as {key}"
+        ))
     }
 
     fn restricts_clients(&self) -> bool {
