@@ -238,7 +238,7 @@ long-simulation:
 inputs-migration := @kube $(ON_HOSTS) $(SUITE_IT)
 long-migration: tools
 	tests/tools/install.sh kube
-	$(LONG_TESTS) --test it -- --ignored migration:: undo_apiserver::
+	$(LONG_TESTS) --test it -- --ignored migration:: undo_apiserver:: distributed_tracing::
 
 inputs-switch := @kube $(ON_HOSTS) tests/long/switch
 long-switch:

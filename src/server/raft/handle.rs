@@ -11,6 +11,7 @@ use kvorum_core::types::{LeaseId, MemberId, Revision};
 use kvorum_core::verdict::Cause;
 use kvorum_state::apply::{Checkpoint, Command, State};
 use kvorum_storage::wal::Wal;
+use kvorum_telemetry::phases::{Phase, Wait};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -111,6 +112,8 @@ impl Handle {
         let window = self.parts.admission.admit(&command).await?;
         let permit = (window.is_some() || held.is_some()).then(|| Box::new((window, held)) as _);
         let applied = self.parts.applied.index();
+        let _wait =
+            Wait::begin(|| if self.parts.status.get().is_leader() { Phase::Queue } else { Phase::Leader });
         let response = self.parts.proposals.enqueue(
             command,
             self.parts.max_request_bytes,
@@ -179,6 +182,7 @@ impl Handle {
     /// [`Error::Timeout`] if no leader is confirmed in time, or [`Error::TimeoutWaitApplied`].
     pub async fn read_index(&self) -> Result<(), Error> {
         self.parts.admission.require_progress()?;
+        let _wait = Wait::begin(|| Phase::ReadIndex);
         self.parts.reads.wait().await
     }
 

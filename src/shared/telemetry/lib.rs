@@ -6,5 +6,6 @@ pub mod http_guard;
 pub mod logs;
 pub mod metrics;
 pub mod panics;
+pub mod phases;
 pub mod process;
 pub mod scrape;

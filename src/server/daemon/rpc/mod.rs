@@ -21,12 +21,12 @@ pub(crate) use self::limits::memory::{
     CALL_BYTES, connections_max, footprint, pressure, socket_buffer_bytes, stream_window_bytes, streams_max,
     unmetered_bytes_max,
 };
-pub(crate) use self::limits::reads::FRAME_BYTES;
+pub(crate) use self::limits::reads::{FRAME_BYTES, Recipient};
 pub(crate) use self::limits::shares::{Line, Turns};
 pub use self::pipeline::access::{Access, AuthOptions};
 pub use self::pipeline::admission::effects::{readiness_failure, serving_status};
 pub(crate) use self::pipeline::middleware::MethodTable;
-pub(crate) use self::pipeline::observe::{AuditLog, Origin};
+pub(crate) use self::pipeline::observe::{AuditLog, Origin, SAMPLING_RATE_MAX, TracingOptions};
 pub(crate) use self::services::MigrationSettings;
 #[cfg(test)]
 pub(crate) use self::services::drain::DrainCommand;

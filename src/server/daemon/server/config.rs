@@ -9,6 +9,7 @@ mod compaction;
 mod legacy;
 mod logging;
 mod notes;
+mod spans;
 pub(super) mod tls;
 mod urls;
 
@@ -29,14 +30,15 @@ use kvorum_core::yaml;
 use kvorum_flags::{Asked, Note, Settings};
 use kvorum_telemetry::logs;
 use logging::{audit_log, log_options};
-use notes::{Advice, DEPRECATIONS, log_advice, log_note};
+use notes::{Advice, DEPRECATIONS, discarded_verification, log_advice, log_note};
+use spans::tracing_options;
 use tls::TlsConfig;
 use urls::{advertise, listen};
 
 use super::memory_limit;
 use super::mode::Mode;
 use super::source::SourceConfig;
-use crate::rpc::AuthOptions;
+use crate::rpc::{AuthOptions, TracingOptions};
 
 /// An election timeout above this is refused, in milliseconds.
 const ELECTION_MS_MAX: u64 = 50_000;
@@ -122,6 +124,8 @@ pub struct Config {
     pub logs: logs::Options,
     /// `--kvorum-audit-log`
     pub(super) audit_log: Option<logs::Output>,
+    /// `None` if distributed tracing is off.
+    pub(super) distributed_tracing: Option<TracingOptions>,
     /// Whether `--metrics=extensive` was given.
     pub extensive_metrics: bool,
     /// A unary call that takes longer is logged.
@@ -314,10 +318,12 @@ impl Config {
 }
 
 /// The four lines that etcd prints, which tools read, and ours below them.
+///
+/// The second has the release's full name. Installers restart a member unless they find the tarball's version here.
 pub fn version() -> String {
     format!(
-        "etcd Version: {ETCD_VERSION}\nGit SHA: kvorum-{KVORUM_VERSION}\nGo Version: none (Rust)\n\
-         Go OS/Arch: {}/{}\nKvorum Version: {KVORUM_VERSION}\n",
+        "etcd Version: {ETCD_VERSION}\nGit SHA: {ETCD_VERSION}-kvorum.{KVORUM_VERSION}\n\
+         Go Version: none (Rust)\nGo OS/Arch: {}/{}\nKvorum Version: {KVORUM_VERSION}\n",
         std::env::consts::OS,
         match std::env::consts::ARCH {
             "x86_64" => "amd64",
@@ -354,7 +360,13 @@ fn build(settings: &Settings) -> Result<Config, String> {
     let memory = memory_limit::resolve(settings.int("kvorum-memory-limit-bytes"))?;
     let mode = bootstrap::mode(settings)?;
     Ok(Config {
-        first_start: first_start(settings, &name, &advertise_peer, mode.as_ref())?,
+        first_start: first_start(
+            settings,
+            &name,
+            &advertise_peer,
+            mode.as_ref(),
+            discarded_verification(&advice),
+        )?,
         mode,
         name_servers: name_servers(settings)?,
         name,
@@ -406,6 +418,7 @@ fn build(settings: &Settings) -> Result<Config, String> {
         gateway: settings.bool("enable-grpc-gateway"),
         logs,
         audit_log: audit_log(settings)?,
+        distributed_tracing: tracing_options(settings, &mut advice)?,
         extensive_metrics: settings.text("metrics") == "extensive",
         warning_unary_request: settings
             .duration("warning-unary-request-duration")

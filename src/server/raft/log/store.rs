@@ -33,6 +33,7 @@ use crate::node::incarnations::Incarnations;
 use crate::node::levels::LevelStore;
 use crate::node::vote::LatestVote;
 use crate::node::vote_floor::VoteFloor;
+use crate::pending::traced::TracedProposals;
 use crate::types::{Entry, LogId, Payload, TypeConfig, Vote};
 
 /// One entry and a commit hint. Larger batches occur only under load.
@@ -61,6 +62,7 @@ pub(crate) struct LogStore {
     pub commit_hint: CommitHint,
     pub sync_gate: SyncGate,
     pub disk_reads: DiskReads,
+    pub traced: TracedProposals,
     purged: Option<LogId>,
     /// The entries before this index were in the log when the process started.
     recovered_end: Arc<AtomicU64>,
@@ -174,6 +176,7 @@ impl LogStore {
             commit_hint: CommitHint::new(wal.clone()),
             sync_gate: SyncGate::default(),
             disk_reads: DiskReads::default(),
+            traced: TracedProposals::default(),
             votes: VoteStore::open(wal.clone(), recovered, levels.clone())?,
             wal,
             levels,
@@ -355,6 +358,11 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         self.committed = committed;
         *self.commit_hint.unwritten.lock() = committed;
+        if let Some(traced) = self.traced.if_active()
+            && let Some(committed) = committed
+        {
+            traced.on_commit(committed.index);
+        }
         Ok(())
     }
 
@@ -371,12 +379,18 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let mut records = Vec::with_capacity(entries.size_hint().0 + 1);
         records.extend(self.commit_hint.take());
         let mut first = None;
+        let traced = self.traced.if_active().cloned();
         for entry in entries {
             if let Some(level) = codec::raised_level(&entry.payload)? {
                 let levels = self.levels.clone();
                 self.host.spawn_blocking(move || levels.raise(level)).await??;
             }
             self.record_incarnation(&entry);
+            if let Some(traced) = &traced
+                && let Payload::Normal(proposal) = &entry.payload
+            {
+                traced.on_append(proposal, entry.log_id.index);
+            }
             first.get_or_insert(entry.log_id.index);
             records.push(record(&entry));
         }
@@ -401,7 +415,14 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let sync_gate = self.sync_gate.clone();
         first.inspect(|first| sync_gate.on_append(*first, last));
         let may_sync_inline = records.len() <= INLINE_SYNC_RECORDS_MAX && !sync_gate.needs_followers();
-        let done = move |result| sync_gate.on_local_sync(last, result, callback);
+        let done = move |result: io::Result<()>| {
+            if let Some(traced) = traced
+                && result.is_ok()
+            {
+                traced.on_sync(last);
+            }
+            sync_gate.on_local_sync(last, result, callback);
+        };
         if may_sync_inline {
             self.wal.append_here(records, done);
         } else {
@@ -412,6 +433,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
         self.votes.incarnations.truncate_after(last.map(|last| last.index));
+        self.traced.on_truncate(last.map(|last| last.index));
         self.recovered_end.fetch_min(last.map_or(0, |last| last.index + 1), Ordering::Relaxed);
         // Wait for the sync. A snapshot that is installed next may be on another disk, and could become durable first.
         write(&self.wal, vec![Record::TruncateAfter(last.map(|last| last.index))]).await

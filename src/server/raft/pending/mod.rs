@@ -6,5 +6,6 @@
 pub(crate) mod applied;
 pub(crate) mod proposals;
 pub(crate) mod reads;
+pub(crate) mod traced;
 pub(crate) mod unpacked;
 pub(crate) mod waker;

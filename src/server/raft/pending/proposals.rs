@@ -24,10 +24,12 @@ use std::time::Duration;
 
 use kvorum_core::types::{LogIndex, MemberId, Term};
 use kvorum_state::apply::{Command, Envelope, Outcome, PROPOSAL_WINDOW, ProposalId};
+use kvorum_telemetry::phases::Phases;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
+use super::traced::TracedProposals;
 use super::unpacked::UnpackedEntries;
 use super::waker::BatchWaker;
 use crate::codec::{self, Packing};
@@ -72,6 +74,7 @@ pub(crate) struct Proposals {
     queued: Notify,
     waker: BatchWaker,
     pub unpacked: UnpackedEntries,
+    pub traced: TracedProposals,
 }
 
 struct Table {
@@ -114,6 +117,7 @@ impl Proposals {
             queued: Notify::new(),
             waker,
             unpacked: UnpackedEntries::default(),
+            traced: TracedProposals::default(),
         }
     }
 
@@ -144,6 +148,10 @@ impl Proposals {
             proposal
         } else {
             plain
+        };
+        let permit = match Phases::current() {
+            Some(phases) => Some(Box::new((permit, self.traced.follow(&proposal, phases))) as Permit),
+            None => permit,
         };
         Ok(self.add(sequence, proposal, permit))
     }

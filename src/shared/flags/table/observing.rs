@@ -2,8 +2,6 @@
 
 use crate::{Flag, Releases};
 
-const NO_TRACING: &str = "send spans to a collector; Kvorum does not support distributed tracing yet";
-
 pub(super) const MONITORING: &[Flag] = &[
     Flag::bool("enable-pprof", "false")
         .accepted("serve Go profiles at /debug/pprof; Kvorum has none")
@@ -43,22 +41,19 @@ pub(super) const LOGGING: &[Flag] = &[
 pub(super) const TRACING: &[Flag] = &[
     Flag::bool("enable-distributed-tracing", "false")
         .releases(Releases::Since36)
-        .accepted(NO_TRACING)
-        .help("Enable OpenTelemetry tracing."),
+        .help("Export the spans of sampled calls to an OpenTelemetry collector."),
     Flag::text("distributed-tracing-address", "localhost:4317")
         .releases(Releases::Since36)
-        .accepted(NO_TRACING)
-        .help("Address of the collector."),
+        .range("HOST:PORT")
+        .help("Address of the collector, which must accept OTLP over plaintext gRPC."),
     Flag::text("distributed-tracing-service-name", "etcd")
         .releases(Releases::Since36)
-        .accepted(NO_TRACING)
         .help("Service name in spans."),
     Flag::text("distributed-tracing-instance-id", "")
         .releases(Releases::Since36)
-        .accepted(NO_TRACING)
-        .help("Instance ID in spans."),
+        .help("Instance ID in spans. Defaults to the member's name."),
     Flag::int("distributed-tracing-sampling-rate", "0")
         .releases(Releases::Since36)
-        .accepted(NO_TRACING)
-        .help("Samples per million spans."),
+        .range("0 to 1000000")
+        .help("Sampled calls per million. A call that is part of a trace follows its caller's decision instead."),
 ];

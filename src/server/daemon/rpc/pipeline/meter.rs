@@ -1,5 +1,5 @@
 //! Records the `grpc_server_*` and `etcd_network_client_grpc_*` metrics of a call, and passes its trace to the
-//! slow-request log, the audit log and `top`.
+//! slow-request log, the audit log, `top` and its span.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -8,13 +8,14 @@ use std::time::{Duration, Instant};
 
 use axum::body::Body;
 use bytes::Bytes;
+use http::HeaderMap;
 use http_body::Frame;
 use kvorum_proto::kvorumpb::Traffic;
 use kvorum_telemetry::metrics::{Metrics, RpcKind, RpcMetrics};
 use prometheus::IntCounter;
 use tonic::Code;
 
-use super::observe::{Observers, Origin, Trace};
+use super::observe::{CallSpan, Observers, Origin, Trace};
 use crate::rpc::wire::framing::MessageCounter;
 
 /// The counters of one method.
@@ -25,6 +26,7 @@ pub(in crate::rpc) struct Meter {
     observers: Observers,
     path: String,
     is_audited: bool,
+    is_unary: bool,
 }
 
 impl Meter {
@@ -43,15 +45,18 @@ impl Meter {
             observers,
             path: format!("/{service}/{method}"),
             is_audited,
+            is_unary: kind == RpcKind::Unary,
         }
     }
 
-    pub(in crate::rpc) fn start(self: Arc<Self>, origin: Origin) -> MeteredCall {
+    pub(in crate::rpc) fn start(self: Arc<Self>, origin: Origin, headers: &HeaderMap) -> MeteredCall {
         self.method.started.inc();
+        let started = Instant::now();
         MeteredCall {
             trace: Arc::new(Trace::new(origin, &self.observers, self.is_audited)),
+            span: self.observers.tracer.as_ref().and_then(|tracer| tracer.start(headers, started)),
             meter: self,
-            started: Instant::now(),
+            started,
             sent: MessageCounter::default(),
             is_finished: false,
             has_reported: false,
@@ -74,12 +79,22 @@ pub(in crate::rpc) struct MeteredCall {
     meter: Arc<Meter>,
     pub(in crate::rpc) trace: Arc<Trace>,
     pub(in crate::rpc) started: Instant,
+    /// `None` unless the call is sampled for distributed tracing.
+    span: Option<Box<CallSpan>>,
     sent: MessageCounter,
     is_finished: bool,
     has_reported: bool,
 }
 
 impl MeteredCall {
+    /// Runs a poll of the call, so that its waits become part of its span.
+    pub(in crate::rpc) fn in_span<T>(&self, poll: impl FnOnce() -> T) -> T {
+        match &self.span {
+            Some(span) => span.phases.scope(poll),
+            None => poll(),
+        }
+    }
+
     pub(in crate::rpc) fn count_received(&self, body: Body) -> MeteredBody {
         MeteredBody {
             body,
@@ -118,6 +133,11 @@ impl MeteredCall {
             let took = self.started.elapsed();
             self.meter.method.handled_with(code as i32, took, || self.trace.context());
             self.meter.audit(&self.trace, code, took);
+            if let Some(span) = &self.span {
+                let was_in_admission =
+                    code != Code::Ok && self.meter.is_unary && self.trace.fails_in_admission();
+                span.finish(&self.meter.path, code, was_in_admission, self.trace.context());
+            }
         }
     }
 }

@@ -121,7 +121,7 @@ impl Method {
         if let Owner::Tenant(tenant) = &account.owner {
             self.metrics.tenants.count_request(tenant);
         }
-        let call = self.meter.clone().start(origin);
+        let call = self.meter.clone().start(origin, request.headers());
         request.extensions_mut().insert(call.trace.clone());
         let mut charge = None;
         let deadline = match protocol::timeout(request.headers()) {
@@ -140,7 +140,9 @@ impl Method {
                     Err(status) => Ok(status.into_http()),
                 }
             });
-            let response = poll_fn(|context| turns.poll(context, |context| response.as_mut().poll(context)));
+            let response = poll_fn(|context| {
+                turns.poll(context, |context| call.in_span(|| response.as_mut().poll(context)))
+            });
             match deadline {
                 Some(deadline) => timeout_at(deadline, response)
                     .await

@@ -9,7 +9,7 @@
 //! | Check the member's role and state, and authenticate | `admission` |
 //! | Authorize, run the handler, and authorize a read again | `dispatch`, with `access` |
 //! | Encode a large response or a long-lived stream | `encoding` |
-//! | Finish the metrics, and write the slow-request and audit logs | `meter`, `observe` |
+//! | Finish the metrics, write the slow-request and audit logs, and queue the spans | `meter`, `observe` |
 //!
 //! Plain HTTP routes pass only `access` and `route_audit`.
 

@@ -73,7 +73,7 @@ use crate::rpc::pipeline::admission::gate::{self, MemberGate};
 use crate::rpc::pipeline::admission::{CallAdmission, StandbyGate};
 use crate::rpc::pipeline::dispatch::Dispatcher;
 use crate::rpc::pipeline::middleware::{MethodTable, Routes};
-use crate::rpc::pipeline::observe::{AuditLog, Observers};
+use crate::rpc::pipeline::observe::{AuditLog, Observers, TracingOptions};
 use crate::rpc::wire::header::Headers;
 use crate::rpc::wire::{protocol, status};
 
@@ -118,10 +118,17 @@ pub(crate) struct MigrationSettings {
 
 impl Services {
     /// Returns the routes of gRPC and of the gateway. Must be called within the runtime that will serve them.
-    pub(crate) fn routers(self, migration: MigrationSettings, audit: Option<AuditLog>) -> Routers {
+    pub(crate) fn routers(
+        self,
+        migration: MigrationSettings,
+        audit: Option<AuditLog>,
+        distributed_tracing: Option<&TracingOptions>,
+    ) -> Routers {
         let message_bytes_max = self.limits.message_bytes_max();
         let memory = RequestMemory::new(&self.limits);
-        let (metrics, observers) = (self.metrics.clone(), Observers { activity: Arc::default(), audit });
+        let metrics = self.metrics.clone();
+        let tracer = distributed_tracing.map(TracingOptions::start);
+        let observers = Observers { activity: Arc::default(), audit, tracer };
         let dispatcher = self.start_dispatcher();
         let mut routes = Routes {
             methods: MethodTable::new(),

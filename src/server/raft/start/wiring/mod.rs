@@ -239,6 +239,7 @@ impl Builder {
         engine.segments().enable_cache(memory.bytes(Part::ValueCache));
         let mut proposals = Proposals::new(me, status.clone(), waker.clone(), host.random());
         proposals.unpacked = UnpackedEntries::new(memory.bytes(Part::UnpackedEntries));
+        proposals.traced = log.traced.clone();
         let proposals = Arc::new(proposals);
 
         let (identity, exit) = (dialer.identity.clone(), dialer.exit.clone());

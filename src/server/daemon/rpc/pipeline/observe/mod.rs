@@ -1,8 +1,8 @@
-//! Who called, for which keys, and with which result. The slow-request log, the audit log and `top` share this.
+//! Who called, for which keys, and with which result. The slow-request log, the audit log, `top` and spans share this.
 //!
 //! The meter creates a [`Trace`] for each call, because it sees every call, its bytes and its end. The dispatcher
 //! adds what only it knows: the decoded request (`describe`), the user and the response. The meter then passes the
-//! trace to `activity` and `audit`.
+//! trace to `activity`, `audit` and `spans`.
 //!
 //! Clients choose keys and names. A trace keeps a bounded copy of them, and [`printable`] escapes them for the logs.
 
@@ -10,6 +10,8 @@ mod activity;
 mod audit;
 mod describe;
 mod heavy_hitters;
+mod otlp;
+mod spans;
 mod trace;
 
 use std::net::SocketAddr;
@@ -20,6 +22,9 @@ use kvorum_tls::CertificateNames;
 pub(in crate::rpc) use self::activity::Activity;
 pub(crate) use self::audit::AuditLog;
 pub(in crate::rpc) use self::describe::{Describe, Outcome};
+pub(crate) use self::otlp::TracingOptions;
+pub(crate) use self::spans::SAMPLING_RATE_MAX;
+pub(in crate::rpc) use self::spans::{CallSpan, Tracer};
 pub(in crate::rpc) use self::trace::Trace;
 use crate::rpc::limits::shares::LastShare;
 use crate::rpc::wire::refusals::Reconnect;
@@ -36,6 +41,7 @@ const LOGIN: &str = "password";
 pub(in crate::rpc) struct Observers {
     pub(in crate::rpc) activity: Arc<Activity>,
     pub(in crate::rpc) audit: Option<AuditLog>,
+    pub(in crate::rpc) tracer: Option<Tracer>,
 }
 
 /// A request extension that says where the request came from.

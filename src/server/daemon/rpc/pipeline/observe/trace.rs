@@ -93,6 +93,12 @@ impl Trace {
         }
     }
 
+    /// Returns whether a unary call that has failed without a wait for Raft spent its time in admission. A write of keys
+    /// also waits for quotas and for its share in its handler.
+    pub(in crate::rpc) fn fails_in_admission(&self) -> bool {
+        !self.is_authorized.load(Ordering::Relaxed) || self.keys().first().is_some_and(KeyUse::is_write)
+    }
+
     /// Returns whether the caller has shown a verified certificate, a token or a service credential.
     pub(super) fn is_identified(&self) -> bool {
         self.origin.certificate.is_some()
