@@ -178,3 +178,17 @@ fn jwts_are_interchangeable_with_etcds() {
         }
     });
 }
+
+#[cfg(target_arch = "x86_64")]
+#[test]
+fn a_fresh_token_works_on_a_member_whose_clock_is_ahead() {
+    kvorum_test(LIMIT, async |ctx| {
+        let cluster = Cluster::start_new(ctx, plan(3, &[])).await;
+        let Callers { anonymous, .. } = enable_auth(&cluster.members[0].client_url).await;
+        let fast = &cluster.members[1];
+        // The member serves this call only once it has caught up.
+        anonymous.at(fast).log_in("app").await;
+        let _shifted = fast.shift_clock(Duration::from_hours(24));
+        anonymous.log_in("app").await.at(fast).put("app/key").await.unwrap();
+    });
+}

@@ -21,6 +21,7 @@ pub(super) async fn catch_up(member: &Started, options: &Options) {
         sleep(options.timing.heartbeat).await;
         member.raft.verdict().wait_for(|verdict| verdict.stall().is_none()).await;
     }
+    member.state.sessions().end_replay();
 }
 
 async fn publish(

@@ -26,7 +26,7 @@ use crate::standby;
 use crate::tenant::Tenants;
 use crate::timeline::Timeline;
 
-/// A command is long if it copies more users and roles than this, or checks more lease keys.
+/// A command is long if it edits more users than this, or checks more lease keys.
 const MAX_INLINE_AUTH_STEPS: usize = 1000;
 
 /// What applying one entry came to.
@@ -58,10 +58,7 @@ impl State {
             Command::Lease(LeaseCommand::Revoke(id) | LeaseCommand::Expire { id, .. }) => {
                 self.leases().get(*id).is_some_and(|lease| lease.keys().len() > SOON_DONE_KEYS)
             }
-            Command::Auth(command) => {
-                !matches!(**command, AuthCommand::Login(_))
-                    && self.auth().entry_count() > MAX_INLINE_AUTH_STEPS
-            }
+            Command::Auth(command) => self.auth().edits_more_users_than(command, MAX_INLINE_AUTH_STEPS),
             Command::Standby(_) => true,
             Command::AsUser { identity, command } => {
                 self.is_long(command)
@@ -215,7 +212,7 @@ impl Applier {
         }
         // The skipped entries may have revoked tokens. Permissions change first, because they guard the new keys.
         self.state.sessions().clear();
-        self.state.set_auth(Arc::new(restored.auth));
+        self.state.install_auth(Arc::new(restored.auth));
         self.state.store().install(restored.space);
         let mut leases = restored.leases;
         if !leases.is_empty() {

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use super::active_users::ActiveUsers;
 use super::readers::Readers;
 
-/// The member's requirement of auth, and a count of the times that it stopped serving anonymous clients.
+/// The member's requirement of auth, and a count of the times that it has ended all open streams.
 #[derive(Debug, Default)]
 pub struct Enforcement {
     is_required: AtomicBool,
@@ -29,8 +29,8 @@ impl Enforcement {
         }
     }
 
-    /// Returns a number that grows each time the member stops serving anonymous clients. A stream that read an
-    /// earlier one before it was authorized may have been admitted without credentials.
+    /// Returns a number that grows each time the member stops serving anonymous clients, or skips changes to users and
+    /// roles. A stream that read an earlier one before it was authorized may lack valid credentials.
     pub fn generation(&self) -> u64 {
         self.generation.load(SeqCst)
     }

@@ -10,6 +10,7 @@ mod error;
 mod key_set;
 mod readers;
 mod sessions;
+mod shared_map;
 mod store;
 
 pub use active_users::ActiveUsers;

@@ -2,7 +2,8 @@
 //!
 //! A stream registers a callback before it relies on a permission. The callback runs when the change is applied, and
 //! before the next entry is. So a stream sends nothing that was written after the loss, even if its client is slow, and
-//! it notices a user that is deleted and at once created again. Tokens and passwords play no part.
+//! it notices a user that is deleted and at once created again. Tokens and passwords play no part. A snapshot that skips
+//! such changes ends the whole streams instead.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -3,7 +3,6 @@
 //! The auth revision starts at 1, and each successful change adds 1. As in etcd, it does not change if auth is
 //! enabled, if auth is disabled again, or if a user is granted a role again.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
@@ -13,6 +12,7 @@ use kvorum_proto::command::{AuthImage, Login};
 
 use super::error::{AuthError, ensure};
 use super::key_set::KeySet;
+use super::shared_map::SharedMap;
 use crate::mvcc::KeyRange;
 
 const FIRST_REVISION: u64 = 1;
@@ -26,10 +26,12 @@ const TEXT_COPIES: usize = 3;
 pub struct AuthStore {
     enabled: bool,
     revision: u64,
-    users: BTreeMap<Bytes, Arc<User>>,
+    users: SharedMap<Arc<User>>,
     /// The permissions of each role, sorted by key.
-    roles: BTreeMap<Bytes, Arc<Vec<Permission>>>,
-    memory_bytes: OnceLock<usize>,
+    roles: SharedMap<Arc<Vec<Permission>>>,
+    /// The names of each role's users, so that a change to a role visits only them. A held role need not exist.
+    holders: SharedMap<SharedMap<()>>,
+    memory_bytes: usize,
 }
 
 /// The name of the role that may do everything, and of the user that must hold it while auth is enabled.
@@ -50,16 +52,6 @@ pub(crate) struct User {
 }
 
 impl User {
-    fn new(record: authpb::User) -> Arc<User> {
-        Arc::new(User { record, keys: Default::default() })
-    }
-
-    /// Returns the record for modification and discards the merged permissions.
-    fn edit(user: &mut Arc<User>) -> &mut authpb::User {
-        *user = User::new(user.record.clone());
-        &mut Arc::make_mut(user).record
-    }
-
     fn find_role(&self, role: &str) -> Result<usize, usize> {
         self.record.roles.binary_search_by(|held| held.as_str().cmp(role))
     }
@@ -82,22 +74,28 @@ impl Default for AuthStore {
 impl AuthStore {
     /// Builds the store from a checkpoint or an etcd snapshot.
     pub fn import(image: AuthImage) -> AuthStore {
-        let users = image.users.into_iter().map(|mut user| {
-            user.roles.sort();
-            user.roles.dedup();
-            (user.name.clone(), User::new(user))
-        });
-        let roles = image.roles.into_iter().map(|mut role| {
-            role.key_permission.sort_by(|a, b| a.key.cmp(&b.key));
-            (role.name, Arc::new(role.key_permission))
-        });
-        AuthStore {
+        let mut store = AuthStore {
             enabled: image.enabled,
             revision: image.revision.max(FIRST_REVISION),
-            users: users.collect(),
-            roles: roles.collect(),
-            memory_bytes: OnceLock::new(),
+            users: SharedMap::default(),
+            roles: SharedMap::default(),
+            holders: SharedMap::default(),
+            memory_bytes: 0,
+        };
+        for mut role in image.roles {
+            role.key_permission.sort_by(|a, b| a.key.cmp(&b.key));
+            store.set_role(&role.name, role.key_permission);
         }
+        for mut user in image.users {
+            user.roles.sort();
+            user.roles.dedup();
+            store.set_user(user);
+        }
+        let users = store.users.clone();
+        for (name, user) in users.iter() {
+            user.record.roles.iter().for_each(|role| store.add_holder(role, name.clone()));
+        }
+        store
     }
 
     /// Returns the contents, with users and roles sorted by name.
@@ -106,7 +104,7 @@ impl AuthStore {
         AuthImage {
             enabled: self.enabled,
             revision: self.revision,
-            users: self.users.values().map(|user| user.record.clone()).collect(),
+            users: self.users.iter().map(|(_, user)| user.record.clone()).collect(),
             roles: roles
                 .map(|(name, permissions)| authpb::Role {
                     name: name.clone(),
@@ -126,7 +124,7 @@ impl AuthStore {
 
     /// Returns whether the store has never been changed. This is always true at feature level 0.
     pub fn is_unused(&self) -> bool {
-        !self.enabled && self.revision == FIRST_REVISION && self.entry_count() == 0
+        !self.enabled && self.revision == FIRST_REVISION && self.users.is_empty() && self.roles.is_empty()
     }
 
     pub fn user_names(&self) -> Vec<String> {
@@ -161,20 +159,18 @@ impl AuthStore {
 
     /// Estimates the memory that the users and roles take.
     pub fn memory_bytes(&self) -> usize {
-        *self.memory_bytes.get_or_init(|| {
-            let users = self.users.values().flat_map(|user| {
-                let authpb::User { name, password, roles, .. } = &user.record;
-                roles.iter().map(String::len).chain([name.len() + password.len()])
-            });
-            let roles = self.roles.iter().flat_map(|(name, permissions)| {
-                permissions.iter().map(|range| range.key.len() + range.range_end.len()).chain([name.len()])
-            });
-            users.chain(roles).map(|text_bytes| ITEM_BYTES + TEXT_COPIES * text_bytes).sum()
-        })
+        self.memory_bytes
     }
 
-    pub(crate) fn entry_count(&self) -> usize {
-        self.users.len() + self.roles.len()
+    /// Returns whether `command` edits more users than `count`.
+    pub(crate) fn edits_more_users_than(&self, command: &AuthCommand, count: usize) -> bool {
+        let role = match command {
+            AuthCommand::DeleteRole(name) => name,
+            AuthCommand::GrantPermission(grant) => &grant.name,
+            AuthCommand::RevokePermission(revoke) => &revoke.role,
+            _ => return false,
+        };
+        self.holders.get(role.as_bytes()).is_some_and(|holders| holders.iter().nth(count).is_some())
     }
 
     pub(crate) fn user(&self, name: &str) -> Option<&User> {
@@ -230,7 +226,6 @@ impl AuthStore {
     ) -> Result<Arc<AuthStore>, AuthError> {
         let mut store = AuthStore { revision: self.revision.saturating_add(1), ..self.clone() };
         change(&mut store)?;
-        store.memory_bytes.take();
         Ok(Arc::new(store))
     }
 
@@ -249,21 +244,23 @@ impl AuthStore {
             roles: Vec::new(),
             options: Some(user.options.unwrap_or_default()),
         };
-        self.users.insert(record.name.clone(), User::new(record));
+        self.set_user(record);
         Ok(())
     }
 
     fn delete_user(&mut self, name: &str) -> Result<(), AuthError> {
         ensure(!self.enabled || name != ROOT, AuthError::InvalidManagement)?;
-        ensure(self.users.remove(name.as_bytes()).is_some(), AuthError::UserNotFound)
+        let user = self.users.remove(name.as_bytes()).ok_or(AuthError::UserNotFound)?;
+        self.memory_bytes -= user_bytes(&user.record);
+        user.record.roles.iter().for_each(|role| self.remove_holder(role, name));
+        Ok(())
     }
 
     fn change_password(&mut self, change: &authpb::User) -> Result<(), AuthError> {
-        let user = self.user_mut(&change.name)?;
-        if user.has_password() {
-            User::edit(user).password = copy(&change.password);
+        if !self.users.get(&change.name).ok_or(AuthError::UserNotFound)?.has_password() {
+            return Ok(());
         }
-        Ok(())
+        self.edit_user(&change.name, |user| user.password = copy(&change.password))
     }
 
     fn grant_role(self: &Arc<Self>, name: &str, role: &str) -> Result<Arc<AuthStore>, AuthError> {
@@ -271,38 +268,39 @@ impl AuthStore {
         ensure(role == ROOT || self.roles.contains_key(role.as_bytes()), AuthError::RoleNotFound)?;
         let Err(index) = user.find_role(role) else { return Ok(self.clone()) };
         self.next_revision(|store| {
-            User::edit(store.user_mut(name.as_bytes())?).roles.insert(index, role.to_owned());
-            Ok(())
+            store.add_holder(role, user.record.name.clone());
+            store.edit_user(name.as_bytes(), |user| user.roles.insert(index, role.to_owned()))
         })
     }
 
     fn revoke_role(&mut self, name: &str, role: &str) -> Result<(), AuthError> {
         ensure(!self.enabled || (name, role) != (ROOT, ROOT), AuthError::InvalidManagement)?;
-        let user = self.user_mut(name.as_bytes())?;
-        let index = user.find_role(role).map_err(|_| AuthError::RoleNotGranted)?;
-        User::edit(user).roles.remove(index);
-        Ok(())
+        ensure(self.user(name).ok_or(AuthError::UserNotFound)?.has_role(role), AuthError::RoleNotGranted)?;
+        self.remove_holder(role, name);
+        self.edit_user(name.as_bytes(), |user| user.roles.retain(|held| held != role))
     }
 
     fn add_role(&mut self, name: &str) -> Result<(), AuthError> {
         ensure(!name.is_empty(), AuthError::RoleEmpty)?;
         ensure(!self.roles.contains_key(name.as_bytes()), AuthError::RoleExists)?;
-        self.roles.insert(copy(name.as_bytes()), Arc::default());
+        self.set_role(name.as_bytes(), Vec::new());
         Ok(())
     }
 
     fn delete_role(&mut self, name: &str) -> Result<(), AuthError> {
         ensure(!self.enabled || name != ROOT, AuthError::InvalidManagement)?;
-        self.roles.remove(name.as_bytes()).ok_or(AuthError::RoleNotFound)?;
-        for user in self.users.values_mut().filter(|user| user.has_role(name)) {
-            User::edit(user).roles.retain(|role| role != name);
+        let permissions = self.roles.remove(name.as_bytes()).ok_or(AuthError::RoleNotFound)?;
+        self.memory_bytes -= role_bytes(name.as_bytes(), &permissions);
+        let holders = self.holders.remove(name.as_bytes()).unwrap_or_default();
+        for (holder, ()) in holders.iter() {
+            self.edit_user(holder, |user| user.roles.retain(|role| role != name))?;
         }
         Ok(())
     }
 
     fn grant_permission(&mut self, role: &str, new: &Permission) -> Result<(), AuthError> {
         ensure(!new.key.is_empty() && key_range(new).contains(&new.key), AuthError::InvalidManagement)?;
-        let permissions = self.edit_role(role)?;
+        let mut permissions = self.roles.get(role.as_bytes()).ok_or(AuthError::RoleNotFound)?.to_vec();
         // As in etcd, only the first permission with this key can be replaced.
         match permissions.iter_mut().find(|old| old.key == new.key) {
             Some(old) if old.range_end == new.range_end => old.perm_type = new.perm_type,
@@ -311,28 +309,76 @@ impl AuthStore {
                 Permission { perm_type: new.perm_type, key: copy(&new.key), range_end: copy(&new.range_end) },
             ),
         }
-        Ok(())
+        self.replace_permissions(role, permissions)
     }
 
     fn revoke_permission(&mut self, role: &str, key: &[u8], range_end: &[u8]) -> Result<(), AuthError> {
-        let permissions = self.edit_role(role)?;
+        let mut permissions = self.roles.get(role.as_bytes()).ok_or(AuthError::RoleNotFound)?.to_vec();
         let before = permissions.len();
         permissions.retain(|old| old.key != key || old.range_end != range_end);
-        ensure(permissions.len() < before, AuthError::PermissionNotGranted)
+        ensure(permissions.len() < before, AuthError::PermissionNotGranted)?;
+        self.replace_permissions(role, permissions)
     }
 
-    fn user_mut(&mut self, name: &[u8]) -> Result<&mut Arc<User>, AuthError> {
-        self.users.get_mut(name).ok_or(AuthError::UserNotFound)
-    }
-
-    /// Returns a role's permissions for modification and discards the merged permissions of its users.
-    fn edit_role(&mut self, role: &str) -> Result<&mut Vec<Permission>, AuthError> {
-        let permissions = self.roles.get_mut(role.as_bytes()).ok_or(AuthError::RoleNotFound)?;
-        for user in self.users.values_mut().filter(|user| user.has_role(role)) {
-            User::edit(user);
+    /// Also discards the merged permissions of the role's users.
+    fn replace_permissions(&mut self, role: &str, permissions: Vec<Permission>) -> Result<(), AuthError> {
+        self.set_role(role.as_bytes(), permissions);
+        let holders = self.holders.get(role.as_bytes()).cloned().unwrap_or_default();
+        for (holder, ()) in holders.iter() {
+            self.edit_user(holder, |_| {})?;
         }
-        Ok(Arc::make_mut(permissions))
+        Ok(())
     }
+
+    /// Replaces a user with a changed copy, which has no merged permissions yet.
+    fn edit_user(&mut self, name: &[u8], change: impl FnOnce(&mut authpb::User)) -> Result<(), AuthError> {
+        let mut record = self.users.get(name).ok_or(AuthError::UserNotFound)?.record.clone();
+        change(&mut record);
+        self.set_user(record);
+        Ok(())
+    }
+
+    fn set_user(&mut self, record: authpb::User) {
+        self.memory_bytes += user_bytes(&record);
+        let name = record.name.clone();
+        if let Some(old) = self.users.insert(name, Arc::new(User { record, keys: Default::default() })) {
+            self.memory_bytes -= user_bytes(&old.record);
+        }
+    }
+
+    fn set_role(&mut self, name: &[u8], permissions: Vec<Permission>) {
+        self.memory_bytes += role_bytes(name, &permissions);
+        if let Some(old) = self.roles.insert(copy(name), Arc::new(permissions)) {
+            self.memory_bytes -= role_bytes(name, &old);
+        }
+    }
+
+    fn add_holder(&mut self, role: &str, user: Bytes) {
+        let mut holders = self.holders.get(role.as_bytes()).cloned().unwrap_or_default();
+        holders.insert(user, ());
+        self.holders.insert(copy(role.as_bytes()), holders);
+    }
+
+    fn remove_holder(&mut self, role: &str, user: &str) {
+        let mut holders = self.holders.remove(role.as_bytes()).unwrap_or_default();
+        holders.remove(user.as_bytes());
+        if !holders.is_empty() {
+            self.holders.insert(copy(role.as_bytes()), holders);
+        }
+    }
+}
+
+fn item_bytes(text_bytes: usize) -> usize {
+    ITEM_BYTES + TEXT_COPIES * text_bytes
+}
+
+fn user_bytes(authpb::User { name, password, roles, .. }: &authpb::User) -> usize {
+    roles.iter().map(String::len).chain([name.len() + password.len()]).map(item_bytes).sum()
+}
+
+fn role_bytes(name: &[u8], permissions: &[Permission]) -> usize {
+    let ranges = permissions.iter().map(|range| range.key.len() + range.range_end.len());
+    ranges.chain([name.len()]).map(item_bytes).sum()
 }
 
 /// A permission of an unknown type allows nothing.
@@ -348,8 +394,8 @@ fn key_range(permission: &Permission) -> KeyRange {
     KeyRange::of(permission.key.clone(), permission.range_end.clone())
 }
 
-fn names<T>(entries: &BTreeMap<Bytes, T>) -> Vec<String> {
-    entries.keys().map(|name| String::from_utf8_lossy(name).into_owned()).collect()
+fn names<T: Clone>(entries: &SharedMap<T>) -> Vec<String> {
+    entries.iter().map(|(name, _)| String::from_utf8_lossy(name).into_owned()).collect()
 }
 
 /// Copies a field, so that the store does not keep the buffer of a log entry alive.

@@ -14,7 +14,7 @@ use proptest::prelude::*;
 use super::AuthCommand::*;
 use super::AuthError::*;
 use super::key_set::KeySet;
-use super::{AuthCommand, AuthError, Identity, ROOT};
+use super::{AuthCommand, AuthError, AuthStore, Identity, ROOT};
 use crate::apply::{Applier, Command, Envelope, Policy, ProposalId, Rejection};
 use crate::lease::LeaseCommand;
 use crate::mvcc::{Compare, CompareResult, CompareTarget, DeleteOp, KeyRange, Op, PutOp, TxnOp};
@@ -77,9 +77,18 @@ impl Fixture {
     }
 
     fn log_in(&mut self, revision: u64) -> Result<(), AuthError> {
-        let login =
-            super::Login { user: "app".into(), revision, token_digest: "digest".into(), issued_at: 1 };
+        self.log_in_with("digest", revision)
+    }
+
+    fn log_in_with(&mut self, digest: &'static str, revision: u64) -> Result<(), AuthError> {
+        let login = super::Login { user: "app".into(), revision, token_digest: digest.into(), issued_at: 1 };
         self.apply(Command::Auth(Box::new(Login(login))))
+    }
+
+    fn install_snapshot_of(&mut self, source: &Fixture) {
+        let mut bytes = Vec::new();
+        source.0.checkpoint().write_to(&mut bytes).unwrap();
+        self.0.restore(&mut &bytes[..]).unwrap();
     }
 }
 
@@ -155,6 +164,39 @@ fn changes_have_etcds_revisions_and_errors() {
         (DeleteUser(ROOT.into()), Ok(12)),
     ] {
         assert_eq!(fixture.change(command.clone()).map(|()| fixture.revision()), expected, "{command:?}");
+        let store = fixture.0.state().auth();
+        assert_eq!(store.memory_bytes(), AuthStore::import(store.export()).memory_bytes(), "{command:?}");
+    }
+    assert_eq!(fixture.0.state().auth().memory_bytes(), 0);
+}
+
+#[test]
+fn a_change_to_a_role_edits_exactly_its_users() {
+    let mut fixture = Fixture::enabled();
+    let names = ["app", "second", "revoked", "recreated", "other"];
+    for name in names.into_iter().skip(1) {
+        fixture.change(AddUser(user(name))).unwrap();
+    }
+    for command in [
+        grant_role("second", "app"),
+        grant_role("revoked", "app"),
+        revoke_role("revoked", "app"),
+        grant_role("recreated", "app"),
+        DeleteUser("recreated".into()),
+        AddUser(user("recreated")),
+    ] {
+        fixture.change(command).unwrap();
+    }
+    let applied = fixture.0.state().auth();
+    let imported = std::sync::Arc::new(AuthStore::import(applied.export()));
+    for old in [applied, imported] {
+        for command in [grant(Type::Read, "x", ""), revoke("w", ""), DeleteRole("app".into())] {
+            let new = old.apply(&command).unwrap();
+            let is_edited = |name: &str| !std::ptr::eq(old.user(name).unwrap(), new.user(name).unwrap());
+            assert_eq!(names.map(is_edited), [true, true, false, false, false], "{command:?}");
+            assert_eq!([1, 2].map(|count| old.edits_more_users_than(&command, count)), [true, false]);
+        }
+        assert!(!old.edits_more_users_than(&AddUser(user("new")), 0));
     }
 }
 
@@ -235,6 +277,35 @@ fn a_checkpoint_keeps_users_and_drops_tokens() {
 }
 
 #[test]
+fn a_snapshot_that_skips_auth_changes_ends_all_streams_before_its_keys_are_visible() {
+    let mut source = Fixture::enabled();
+    let mut target = Fixture::enabled();
+    let state = target.0.state();
+    let opened_in = state.auth_enforcement().generation();
+    source.apply_as(ROOT, Command::Put(put("a", 0))).unwrap();
+    target.install_snapshot_of(&source);
+    assert_eq!(state.auth_enforcement().generation(), opened_in, "only keys have changed");
+
+    for command in [DeleteUser("app".into()), AddUser(user("app")), grant_role("app", "app")] {
+        source.change(command).unwrap();
+    }
+    target.install_snapshot_of(&source);
+    assert_eq!(state.auth_enforcement().generation(), opened_in + 1);
+
+    // A reader that loses its keys shows the state in the middle of the install.
+    let revision = state.store().revision();
+    let (sender, seen) = std::sync::mpsc::channel();
+    let reader = state.clone();
+    let _registration = state.auth_enforcement().readers.register("app", move |_| {
+        sender.send((reader.auth_enforcement().generation(), reader.store().revision())).unwrap();
+    });
+    source.change(DeleteUser("app".into())).unwrap();
+    source.apply_as(ROOT, Command::Put(put("a", 0))).unwrap();
+    target.install_snapshot_of(&source);
+    assert_eq!(seen.try_recv(), Ok((opened_in + 2, revision)));
+}
+
+#[test]
 fn changing_credentials_revokes_tokens_and_pending_logins() {
     for (change, error) in [
         (ChangePassword(user("app")), OldRevision),
@@ -266,6 +337,50 @@ fn tokens_expire_when_idle() {
     assert!(session_at(9).is_some() && session.touch());
     assert!(session_at(10).is_some() && session_at(19).is_some());
     assert!(session_at(20).is_none() && !session.touch());
+}
+
+#[test]
+fn only_a_replayed_login_depends_on_the_clocks() {
+    let mut fixture = Fixture::enabled();
+    let state = fixture.0.state();
+    fixture.log_in_with("replayed", fixture.revision()).unwrap();
+    state.sessions().end_replay();
+    fixture.log_in_with("fresh", fixture.revision()).unwrap();
+    let is_refused = |digest: &str, unix_seconds: u64| {
+        let session = state.sessions().get(digest.as_bytes()).unwrap();
+        session.is_replayed_after(Duration::from_secs(300), Duration::from_secs(unix_seconds))
+    };
+    assert_eq!([0, 301, 302].map(|now| is_refused("replayed", now)), [false, false, true]);
+    assert_eq!([0, 302, u64::MAX].map(|now| is_refused("fresh", now)), [false; 3]);
+}
+
+#[test]
+fn a_full_table_evicts_the_longest_idle_token() {
+    let mut fixture = Fixture::enabled();
+    let state = fixture.0.state();
+    let sessions = state.sessions();
+    // Three tokens fit.
+    sessions.limit_memory(1000);
+    let mut log_in = |digest: &'static str| {
+        fixture.log_in_with(digest, fixture.revision()).unwrap();
+        let known = ["a", "b", "c", "d", "e", "f", "g"].into_iter();
+        String::from_iter(known.filter(|digest| sessions.get(digest.as_bytes()).is_some()))
+    };
+    let start = Instant::now();
+    let tick = |seconds| sessions.expire(start + Duration::from_secs(seconds), Duration::from_secs(300));
+    assert_eq!(["a", "b", "b", "c"].map(&mut log_in), ["a", "ab", "ab", "abc"]);
+    let held_by_stream = sessions.get(b"b").unwrap();
+    tick(0);
+    assert!(sessions.get(b"a").unwrap().touch());
+    tick(1);
+    assert_eq!(log_in("d"), "acd");
+    assert!(!held_by_stream.touch());
+    assert!(sessions.get(b"c").unwrap().touch());
+    assert_eq!(log_in("e"), "cde", "a use counts before the next tick");
+    assert!([b"c", b"d", b"e"].into_iter().all(|digest| sessions.get(digest).unwrap().touch()));
+    assert_eq!(log_in("f"), "cef", "a login succeeds although every token is in use");
+    sessions.limit_memory(0);
+    assert_eq!(log_in("g"), "g");
 }
 
 /// Scanning the keys for each put would take five billion steps.

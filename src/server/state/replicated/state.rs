@@ -86,8 +86,20 @@ impl State {
     }
 
     pub(crate) fn set_auth(&self, store: Arc<AuthStore>) {
+        self.replace_auth(store, false);
+    }
+
+    /// Takes the users and roles of a snapshot. If their revision is another, the skipped entries may have deleted a user
+    /// and created it again, which a comparison of the two stores does not show. All open streams therefore end.
+    pub(crate) fn install_auth(&self, store: Arc<AuthStore>) {
+        let current = self.auth();
+        let skips_changes = current.is_enabled() && current.revision() != store.revision();
+        self.replace_auth(store, skips_changes);
+    }
+
+    fn replace_auth(&self, store: Arc<AuthStore>, ends_streams: bool) {
         let previous = self.shared.auth.swap(Arc::clone(&store));
-        if !previous.is_enabled() && store.is_enabled() {
+        if ends_streams || (!previous.is_enabled() && store.is_enabled()) {
             self.shared.enforcement.advance();
         }
         self.shared.enforcement.readers.notify_of_change(&previous, &store);

@@ -237,6 +237,7 @@ impl Builder {
         let capacity = Arc::new(Capacity::new(start.resources.clone()));
         let memory = capacity.resources.buffer_plan();
         engine.segments().enable_cache(memory.bytes(Part::ValueCache));
+        state.sessions().limit_memory(memory.bytes(Part::Tokens));
         let mut proposals = Proposals::new(me, status.clone(), waker.clone(), host.random());
         proposals.unpacked = UnpackedEntries::new(memory.bytes(Part::UnpackedEntries));
         proposals.traced = log.traced.clone();

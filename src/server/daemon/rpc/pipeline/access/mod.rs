@@ -215,10 +215,9 @@ impl Access {
             Box::pin(self.catch_up()).await;
         }
         let session = state.sessions().get(digest.as_ref())?;
-        let age = Duration::from_secs(unix_time().as_secs().saturating_sub(session.issued_at));
         // Replaying the log must not revive a token that may have expired before this member started.
         let max_age = options.token_ttl.saturating_add(clock.now() - *started);
-        (age <= max_age).then_some(Credentials::Session(session))
+        (!session.is_replayed_after(max_age, unix_time())).then_some(Credentials::Session(session))
     }
 
     async fn verify_jwt(&self, jwt: &Arc<Jwt>, token: &str) -> Option<Credentials> {
