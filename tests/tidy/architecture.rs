@@ -88,6 +88,7 @@ const RULES: &[Rule] = &[
             "operator/reconciler/platform/kubernetes/dns.rs",
             "server/bootstrap/steps/convert/check/",
             "server/daemon/server/memory_limit.rs",
+            "server/storage/fs/reserve.rs",
             "shared/client/names/",
             "tools/bench/",
             // These read files that Kvorum has written, or return a Secret's bytes.

@@ -342,6 +342,11 @@ impl Handle {
         self.parts.admission.limiter.limits()
     }
 
+    /// Returns what stops this member's writes although its volumes have free bytes, and what to do about it.
+    pub fn hidden_disk_limit(&self) -> Option<&'static str> {
+        self.parts.admission.limiter.hidden_disk_limit()
+    }
+
     /// Returns what is left of the quota, the disk and the index memory, each on the voter that has the least.
     pub fn free_space(&self) -> kvorum_state::tenant::Free {
         self.parts.admission.limiter.free_space()

@@ -245,7 +245,7 @@ impl Checkpoints {
         older.pop();
         let mut older = older.into_iter();
         loop {
-            let Space { total, free } = self.fs.space(&self.folder)?;
+            let Space { total, free, .. } = self.fs.space(&self.folder)?;
             let needed = size_bytes + LEFT_FOR_THE_LOG_MAX.min(total / 10);
             if free >= needed {
                 return Ok(());

@@ -3,6 +3,8 @@
 
 mod file;
 #[cfg(target_os = "linux")]
+mod reserve;
+#[cfg(target_os = "linux")]
 mod uncached;
 
 use std::fs::{self, OpenOptions};
@@ -30,7 +32,7 @@ pub trait Fs: Send + Sync {
     fn sync_folder(&self, folder: &Path) -> io::Result<()>;
     /// How much the disk of this folder holds.
     fn space(&self, _folder: &Path) -> io::Result<Space> {
-        Ok(Space { total: u64::MAX, free: u64::MAX })
+        Ok(Space { total: u64::MAX, free: u64::MAX, lacks_inodes: false })
     }
     /// Returns a random number for a file name or a salt. A simulation draws it from its seed.
     fn nonce(&self) -> u64 {
@@ -59,8 +61,10 @@ pub struct Usage {
 #[derive(Clone, Copy, Debug)]
 pub struct Space {
     pub total: u64,
-    /// What we may still write.
+    /// What this process may still write. It includes the blocks that are reserved for it.
     pub free: u64,
+    /// No file can be created, however many bytes are free.
+    pub lacks_inodes: bool,
 }
 
 /// The real file system.
@@ -102,7 +106,7 @@ impl Fs for Disk {
     fn create(&self, path: &Path) -> io::Result<Arc<dyn File>> {
         let mut options = OpenOptions::new();
         options.read(true).write(true).create(true).truncate(true).mode(0o600);
-        self.wrap(options.open(path)?)
+        self.wrap(options.open(path).map_err(|error| self.name_inodes(path, error))?)
     }
 
     fn open(&self, path: &Path) -> io::Result<Arc<dyn File>> {
@@ -126,9 +130,15 @@ impl Fs for Disk {
 
     fn space(&self, folder: &Path) -> io::Result<Space> {
         let told = rustix::fs::statvfs(folder)?;
+        #[cfg(target_os = "linux")]
+        let free_blocks = reserve::usable_blocks(folder, told.f_blocks, told.f_bfree, told.f_bavail);
+        #[cfg(not(target_os = "linux"))]
+        let free_blocks = told.f_bavail;
         Ok(Space {
             total: told.f_blocks.saturating_mul(told.f_frsize),
-            free: told.f_bavail.saturating_mul(told.f_frsize),
+            free: free_blocks.saturating_mul(told.f_frsize),
+            // A file system without a fixed number of inodes reports none, or none that are free once it is full.
+            lacks_inodes: told.f_files > 0 && told.f_favail == 0 && free_blocks > 0,
         })
     }
 
@@ -165,6 +175,15 @@ pub fn open_read_only(path: &Path) -> io::Result<Arc<dyn File>> {
 }
 
 impl Disk {
+    /// Adds the cause to an error of creating `path`, because the kernel has one error for a lack of bytes and of inodes.
+    fn name_inodes(&self, path: &Path, error: io::Error) -> io::Error {
+        let lacks_inodes = |folder: &Path| self.space(folder).is_ok_and(|space| space.lacks_inodes);
+        if error.kind() == io::ErrorKind::StorageFull && path.parent().is_some_and(lacks_inodes) {
+            return io::Error::new(error.kind(), format!("{error}: the volume has no free inodes"));
+        }
+        error
+    }
+
     fn wrap(&self, file: fs::File) -> io::Result<Arc<dyn File>> {
         Ok(Arc::new(DiskFile { file, unsafe_no_fsync: self.unsafe_no_fsync }))
     }

@@ -239,7 +239,8 @@ impl Names {
     fn space(&self) -> Space {
         let used: usize = self.now.values().map(|file| file.bytes.lock().now.len()).sum();
         let total = self.capacity.unwrap_or(u64::MAX);
-        Space { total, free: total.saturating_sub(used as u64).saturating_sub(self.foreign_bytes) }
+        let free = total.saturating_sub(used as u64).saturating_sub(self.foreign_bytes);
+        Space { total, free, lacks_inodes: false }
     }
 }
 

@@ -78,6 +78,10 @@ pub struct MemberState {
     #[doc(hidden)]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub limits: Vec<kvorum_core::space::Usage>,
+    /// What stops the member's writes although its volumes have free bytes, and what to do. Absent before Kvorum 0.8.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub hidden_disk_limit: Option<String>,
     /// The other voters that have responded. Present only for [`Client::state_with_peers`], from Kvorum 0.5.
     #[doc(hidden)]
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -33,6 +33,7 @@ pub struct MemberStatus {
     /// The peers that the member refuses for their release, and how to upgrade.
     pub old_peers: Option<String>,
     pub limits: Vec<kvorum_core::space::Usage>,
+    pub hidden_disk_limit: Option<String>,
     pub quota_alarms: Vec<MemberId>,
     pub away_at: Option<String>,
     /// The cluster's feature level, as far as this member has applied the log.
@@ -73,6 +74,7 @@ pub(crate) fn running(
         stepped_aside: standing.verdict.has(Cause::VolumeFull),
         blocked: standing.blocked.clone(),
         limits: standing.limits.clone(),
+        hidden_disk_limit: standing.hidden_disk_limit.clone(),
         away_at: standing.away_at.clone(),
         quota_alarms: standing.quota_alarms.iter().map(MemberId::to_string).collect(),
         ..MemberState::starting("")

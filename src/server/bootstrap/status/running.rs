@@ -50,6 +50,7 @@ fn status(raft: &Handle, state: &State) -> MemberStatus {
         verdict,
         away_at: raft.away_at(),
         limits: raft.limits(),
+        hidden_disk_limit: raft.hidden_disk_limit().map(str::to_owned),
         quota_alarms: state.quota_alarms(),
         blocked: raft.move_advice().or_else(|| {
             if verdict.has(Cause::MemoryFull) {

@@ -15,6 +15,7 @@ use tokio::time::Instant;
 
 use crate::codec;
 use crate::resources::engine::AsyncEngine;
+use crate::resources::wal_pressure::WalPressure;
 use crate::types::{CommittedLeaderId, LogId, Membership, SnapshotMeta, StoredMembership, TypeConfig};
 
 pub(crate) type Snapshot = openraft::Snapshot<CommittedLeaderId, Membership, SnapshotData>;
@@ -57,6 +58,7 @@ impl Progress {
 pub(crate) struct Builder {
     pub engine: AsyncEngine,
     pub metrics: Metrics,
+    pub wal_pressure: Arc<WalPressure>,
     pub frozen: Option<apply::Checkpoint>,
     pub last: Option<LogId>,
     pub membership: StoredMembership,
@@ -75,6 +77,7 @@ impl Builder {
         self.metrics.disk.checkpoint.observe(elapsed);
         self.metrics.disk.backend_commit.observe(elapsed);
         self.progress.record_duration(elapsed);
+        self.wal_pressure.record_saved_checkpoint();
         Ok(Some(saved))
     }
 }
@@ -92,7 +95,9 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
             Ok(None) => Ok(empty_snapshot()),
             // openraft stops on any error, but the previous checkpoint and the WAL still hold everything.
             Err(error) if is_disk_full(&error) => {
-                tracing::warn!(%error, "skipped a checkpoint because the disk is full; the WAL keeps growing");
+                if self.wal_pressure.record_skipped_checkpoint(Instant::now()) {
+                    tracing::warn!(%error, "skipped a checkpoint because the disk is full; the WAL keeps growing");
+                }
                 Ok(empty_snapshot())
             }
             Err(error) => Err(error),

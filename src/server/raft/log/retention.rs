@@ -14,7 +14,7 @@ use kvorum_state::apply::State;
 use kvorum_storage::Checkpoints;
 use kvorum_storage::wal::Wal;
 use openraft::async_runtime::watch::WatchReceiver;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::Raft;
 use crate::host::Host;
@@ -69,6 +69,9 @@ impl Retention {
     pub(crate) async fn make_checkpoints(self: Arc<Self>) {
         loop {
             self.pressure.checkpoint_due.notified().await;
+            if let Some(time) = self.pressure.checkpoint_retry_time() {
+                sleep_until(time).await;
+            }
             let since = Instant::now();
             let transfer_time = TRANSFER_SLOWDOWN * read_time(self.state.store().size_in_use_in_bytes());
             while self.pressure.has_snapshot_transfer()

@@ -592,6 +592,7 @@ impl StateMachine {
         Builder {
             engine: self.context.engine.clone(),
             metrics: self.context.metrics.clone(),
+            wal_pressure: Arc::clone(&self.context.wal_pressure),
             frozen: self.checkpoint(),
             last: self.last,
             membership: self.membership.clone(),

@@ -45,6 +45,8 @@ pub(super) struct MeasuredLimits {
     pub forecasts: [Forecast; 3],
     pub is_space_low: bool,
     pub is_memory_wasted: bool,
+    /// See [`super::headroom::Volume::hidden_limit`].
+    pub hidden_disk_limit: Option<&'static str>,
 }
 
 /// The result of the latest check.

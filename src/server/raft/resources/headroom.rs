@@ -12,6 +12,7 @@ pub(super) struct Volume {
     pub name: &'static str,
     pub free: u64,
     pub reserve: u64,
+    pub lacks_inodes: bool,
 }
 
 impl Volume {
@@ -20,7 +21,8 @@ impl Volume {
         let in_flight = wal_budget.min(space.total / 2) / 8;
         let reserve = working_bytes.map_or(0, |bytes| bytes + Segments::wal_margin(space) + in_flight);
         // Some file systems report no size.
-        Self { name, free: if space.total == 0 { u64::MAX } else { space.free }, reserve }
+        let free = if space.total == 0 { u64::MAX } else { space.free };
+        Self { name, free, reserve, lacks_inodes: space.lacks_inodes }
     }
 
     pub(super) fn slack(&self) -> u64 {
@@ -30,6 +32,25 @@ impl Volume {
     /// Returns the slack from which a shortage is over. Less growth of other programs does not count either.
     pub(super) fn margin(&self) -> u64 {
         self.reserve / 8
+    }
+
+    /// Returns what stops writes in spite of free bytes, and what to do about it. `is_short` says whether the member has
+    /// a shortage on this volume.
+    pub(super) fn hidden_limit(&self, is_short: bool) -> Option<&'static str> {
+        if self.slack() == 0 {
+            None
+        } else if self.lacks_inodes {
+            Some("its volume has no free inodes; delete other programs' files from it")
+        } else if is_short && self.slack() >= self.margin() {
+            Some("writes fail although its volume has free space; check disk quotas and thin pools")
+        } else {
+            None
+        }
+    }
+
+    /// Returns the volume that stops writes first.
+    pub(super) fn fullest(data: Self, wal: Self) -> Self {
+        std::cmp::min_by_key(data, wal, |volume| (volume.slack() > 0, !volume.lacks_inodes, volume.slack()))
     }
 }
 
@@ -140,6 +161,11 @@ impl Shortage {
 
     pub(super) fn log(&self) {
         match self {
+            Shortage::Disk(volume) if volume.hidden_limit(true).is_some() => tracing::warn!(
+                volume = volume.name,
+                cause = volume.hidden_limit(true),
+                "cannot write in spite of free disk space; raising alarm"
+            ),
             Shortage::Disk(volume) => tracing::warn!(
                 volume = volume.name,
                 free_bytes = volume.free,
@@ -182,10 +208,37 @@ mod tests {
 
     #[test]
     fn a_volume_is_full_at_its_reserve_unless_it_reports_no_size() {
-        let slack =
-            |total, free| Volume::new("data", Space { total, free }, Some(64 << 20), 512 << 20).slack();
+        let slack = |total, free| {
+            Volume::new("data", Space { total, free, lacks_inodes: false }, Some(64 << 20), 512 << 20).slack()
+        };
         assert_eq!(slack(5 << 30, 193 << 20), 1 << 20);
         assert_eq!(slack(5 << 30, 1 << 20), 0);
         assert!(slack(0, 0) > 1 << 40);
+    }
+
+    #[test]
+    fn inodes_and_quotas_are_named_only_if_bytes_are_free() {
+        for (free, lacks_inodes, is_short, expected) in [
+            (1000, false, false, ""),
+            (1000, true, false, "inodes"),
+            (81, true, true, "inodes"),
+            (1000, false, true, "quotas"),
+            (81, false, true, ""),
+            (80, true, true, ""),
+        ] {
+            let volume = Volume { name: "data", free, reserve: 80, lacks_inodes };
+            let limit = volume.hidden_limit(is_short).unwrap_or_default();
+            assert!(
+                limit.contains(expected) && limit.is_empty() == expected.is_empty(),
+                "{volume:?}: {limit}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_volume_without_inodes_is_fuller_than_any_that_has_space() {
+        let wal = Volume { name: "wal", free: 1000, reserve: 80, lacks_inodes: true };
+        let data = |free: u64| Volume { name: "data", free, reserve: 80, lacks_inodes: false };
+        assert_eq!([80, 81].map(|free| Volume::fullest(data(free), wal).name), ["data", "wal"]);
     }
 }

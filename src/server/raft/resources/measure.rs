@@ -29,6 +29,8 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(60);
 pub(super) struct Trends {
     neighbours: Neighbours,
     growth: Growth,
+    /// The last measurement of the volumes has failed.
+    has_failed: bool,
 }
 
 /// What other programs take of the data volume and the WAL's volume.
@@ -36,11 +38,24 @@ pub(super) struct Trends {
 struct Neighbours {
     histories: Option<[History; 2]>,
     sampled_at: Option<Instant>,
+    /// The free bytes of the fullest volume at that time.
+    sampled_free: u64,
     was_short: bool,
     /// Whether a shortage would have been theirs at the last sample.
     are_blamed: bool,
     /// It stays set until there is a margin again.
     have_filled_volume: bool,
+}
+
+impl Neighbours {
+    /// Returns whether to measure their share now. Their growth counts from their lowest sample, so a sample must follow
+    /// each release of space, or a file that is deleted and grows again would count as the member's own data.
+    fn is_sample_due(&self, volume: Volume, is_short: bool, now: Instant) -> bool {
+        let interval = if is_short && !self.have_filled_volume { REUSE_TIME } else { SAMPLE_INTERVAL };
+        is_short != self.was_short
+            || volume.free.saturating_sub(self.sampled_free) > volume.margin()
+            || self.sampled_at.is_none_or(|at| now.saturating_duration_since(at) >= interval)
+    }
 }
 
 impl Capacity {
@@ -94,6 +109,11 @@ impl Limiter {
         self.usages(&self.capacity.snapshot().limits)
     }
 
+    /// See [`Volume::hidden_limit`].
+    pub(crate) fn hidden_disk_limit(&self) -> Option<&'static str> {
+        self.capacity.snapshot().limits.hidden_disk_limit
+    }
+
     fn usages(&self, measured: &MeasuredLimits) -> Vec<Usage> {
         let (store, index, resources) = (self.state.store(), self.index_memory(), &self.capacity.resources);
         let (in_use, history) = (store.size_in_use_in_bytes(), store.history_size_in_bytes());
@@ -143,10 +163,13 @@ impl Limiter {
         let (volume, was_low) = match self.manage_space() {
             Ok((volume, was_low)) => (Some(volume), was_low),
             Err(error) => {
-                tracing::warn!(%error, "cannot check the free disk space");
+                if !trends.has_failed {
+                    tracing::warn!(%error, "cannot check the free disk space");
+                }
                 (None, false)
             }
         };
+        trends.has_failed = volume.is_none();
         let store = self.state.store();
         let index = self.index_memory();
         self.update_metrics(index);
@@ -177,6 +200,7 @@ impl Limiter {
             forecasts: Default::default(),
             is_space_low: was_low || self.capacity.resources.quota_bytes.is_some_and(is_near),
             is_memory_wasted: index.is_wasted(),
+            hidden_disk_limit: volume.and_then(|volume| volume.hidden_limit(is_short)),
         };
         for usage in self.usages(&limits) {
             limits.forecasts[usage.limit as usize] = trends.growth.record(usage, now).forecast;
@@ -231,9 +255,9 @@ impl Limiter {
         known.have_filled_volume &= !has_margin;
         // Writes fail in spite of free space, so a shared limit is exhausted: inodes, a user's quota or a thin pool.
         known.have_filled_volume |= is_short && volume.slack() >= volume.margin();
-        let is_new = !std::mem::replace(&mut known.was_short, is_short) && is_short;
-        let interval = if is_short && !known.have_filled_volume { REUSE_TIME } else { SAMPLE_INTERVAL };
-        if !is_new && known.sampled_at.is_some_and(|at| now.saturating_duration_since(at) < interval) {
+        let is_due = known.is_sample_due(volume, is_short, now);
+        known.was_short = is_short;
+        if !is_due {
             return known.have_filled_volume;
         }
         let Ok(samples) = self.sample_volumes(now) else { return known.have_filled_volume };
@@ -246,6 +270,7 @@ impl Limiter {
         known.have_filled_volume |= is_short && is_blamed;
         known.are_blamed = is_blamed && known.histories.is_some();
         known.sampled_at = Some(now);
+        known.sampled_free = volume.free;
         let histories = known.histories.get_or_insert_with(|| samples.each_ref().map(History::new));
         histories.iter_mut().zip(&samples).for_each(|(history, sample)| history.add(sample));
         known.have_filled_volume
@@ -283,6 +308,37 @@ impl Limiter {
             metrics.capacity.disk_free_bytes.with_label_values(&[volume.name]).set(gauge(volume.free));
             metrics.capacity.disk_reserve_bytes.with_label_values(&[volume.name]).set(gauge(volume.reserve));
         }
-        Ok(std::cmp::min_by_key(data, wal, Volume::slack))
+        Ok(Volume::fullest(data, wal))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn neighbours_are_sampled_as_soon_as_space_is_released() {
+        let start = Instant::now();
+        for (case, sampled_free, free, seconds, expected) in [
+            ("a shortage begins", 500, 80, 1, true),
+            ("it lasts", 80, 80, 1, false),
+            ("it ends", 80, 81, 1, true),
+            ("a file is deleted without a shortage", 100, 111, 1, true),
+            ("the free space wavers", 100, 110, 1, false),
+            ("the volume fills", 500, 100, 59, false),
+            ("a minute has passed", 500, 500, 60, true),
+        ] {
+            let volume = Volume { name: "data", free, reserve: 80, lacks_inodes: false };
+            let was_short = sampled_free <= volume.reserve;
+            let known = Neighbours {
+                sampled_at: Some(start),
+                sampled_free,
+                was_short,
+                have_filled_volume: was_short,
+                ..Neighbours::default()
+            };
+            let now = start + Duration::from_secs(seconds);
+            assert_eq!(known.is_sample_due(volume, volume.slack() == 0, now), expected, "{case}");
+        }
     }
 }

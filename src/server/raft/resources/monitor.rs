@@ -27,6 +27,8 @@ pub(crate) struct CapacityMonitor {
     state: MonitorState,
     trends: Trends,
     limits: MeasuredLimits,
+    /// The last check could not commit this command. Its retries are not logged.
+    failed_command: Option<Command>,
 }
 
 impl CapacityMonitor {
@@ -34,7 +36,13 @@ impl CapacityMonitor {
     pub(crate) fn new(limiter: Arc<Limiter>) -> Self {
         let log_end = limiter.wal.bounds().1.unwrap_or(0);
         let state = MonitorState::at_start(log_end, limiter.state.store().size_in_use_in_bytes());
-        Self { limiter, state, trends: Trends::default(), limits: MeasuredLimits::default() }
+        Self {
+            limiter,
+            state,
+            trends: Trends::default(),
+            limits: MeasuredLimits::default(),
+            failed_command: None,
+        }
     }
 
     /// Checks the member's resources until it stops.
@@ -42,16 +50,17 @@ impl CapacityMonitor {
         let limiter = Arc::clone(&self.limiter);
         let checks = &limiter.capacity.checks;
         let mut next_tick = Instant::now();
+        let mut has_failed = false;
         loop {
-            // A check that only puts have requested neither logs its failure nor polls the peers, because such checks
-            // can run back to back.
+            // A check that only puts have requested does not poll the peers, because such checks can run back to back.
             let is_scheduled = Instant::now() >= next_tick || limiter.capacity.has_applied_enough();
             checks.begin();
             let result = self.check().await;
+            if !has_failed && let Err(error) = &result {
+                tracing::warn!(%error, "failed to raise or clear the NOSPACE alarm; retrying");
+            }
+            has_failed = result.is_err();
             if is_scheduled {
-                if let Err(error) = &result {
-                    tracing::warn!(%error, "failed to raise or clear the NOSPACE alarm");
-                }
                 limiter.request_peer_limits();
                 next_tick = limiter.host.next_tick(CHECK_INTERVAL);
             }
@@ -165,7 +174,8 @@ impl CapacityMonitor {
         }
         match (previous.has_stepped_aside, state.is_aside_for_disk) {
             (false, true) => {
-                tracing::warn!("the volume is full, but a quorum may have space; stepping aside")
+                let cause = self.limits.hidden_disk_limit;
+                tracing::warn!(cause, "the volume is full, but a quorum may have space; stepping aside")
             }
             (true, false) if !lacks_space => tracing::info!("the volume has free space again; returning"),
             _ => {}
@@ -173,19 +183,22 @@ impl CapacityMonitor {
     }
 
     /// Raises and clears alarms, and waits until this member has applied that.
-    async fn propose(&self, decision: &Decision, observed: &Observation) -> Result<(), Error> {
+    async fn propose(&mut self, decision: &Decision, observed: &Observation) -> Result<(), Error> {
+        let retried = self.failed_command.take();
         if let Some(quota) = decision.exceeded_quota {
             self.limiter.raise_quota_alarm(quota, observed.measured.size_in_use).await?;
         }
         for command in &decision.commands {
             match (command, &decision.shortage) {
+                _ if retried.as_ref() == Some(command) => {}
                 (Command::SetShortage { member, cause: None }, _) => {
                     tracing::info!(%member, "the shortage is over; clearing alarm");
                 }
                 (_, Some(shortage)) => shortage.log(),
                 (_, None) => {}
             }
-            self.limiter.proposals.propose_internal(command.clone()).await?;
+            let proposed = self.limiter.proposals.propose_internal(command.clone()).await;
+            proposed.inspect_err(|_| self.failed_command = Some(command.clone()))?;
         }
         Ok(())
     }

@@ -1,17 +1,25 @@
 //! The signals that drive [`crate::log::retention`], and its verdict: while the WAL is full, no put is admitted.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::Duration;
 
 use kvorum_state::apply::Command;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
 use crate::error::Error;
+
+/// The pause after a checkpoint that lacked space. Refused puts would otherwise request one after the other.
+const CHECKPOINT_PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 pub(crate) struct WalPressure {
     /// Notified each time the WAL has grown by a small part of its budget.
     pub grown: Notify,
     pub checkpoint_due: Notify,
+    /// When the last checkpoint was skipped for lack of space, unless one has been saved since.
+    checkpoint_skipped_at: Mutex<Option<Instant>>,
     is_full: AtomicBool,
     is_damaged: AtomicBool,
     snapshot_transfers: AtomicUsize,
@@ -25,6 +33,20 @@ impl WalPressure {
     /// Returns the previous value.
     pub(crate) fn set_full(&self, is_full: bool) -> bool {
         self.is_full.swap(is_full, Ordering::Relaxed)
+    }
+
+    /// Returns whether this is the first checkpoint of a shortage to be skipped.
+    pub(crate) fn record_skipped_checkpoint(&self, now: Instant) -> bool {
+        self.checkpoint_skipped_at.lock().replace(now).is_none()
+    }
+
+    pub(crate) fn record_saved_checkpoint(&self) {
+        *self.checkpoint_skipped_at.lock() = None;
+    }
+
+    /// Returns the earliest time for the next checkpoint, if the last one was skipped.
+    pub(crate) fn checkpoint_retry_time(&self) -> Option<Instant> {
+        self.checkpoint_skipped_at.lock().map(|at| at + CHECKPOINT_PAUSE)
     }
 
     pub(crate) fn set_damaged(&self, is_damaged: bool) {
@@ -57,5 +79,23 @@ pub(crate) struct SnapshotTransfer<'a>(&'a WalPressure);
 impl Drop for SnapshotTransfer<'_> {
     fn drop(&mut self) {
         self.0.snapshot_transfers.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_skipped_checkpoint_delays_the_next_but_only_the_first_of_a_shortage_is_new() {
+        let pressure = WalPressure::default();
+        let start = Instant::now();
+        for _shortage in 0..2 {
+            assert_eq!(pressure.checkpoint_retry_time(), None);
+            assert!(pressure.record_skipped_checkpoint(start));
+            assert!(!pressure.record_skipped_checkpoint(start + CHECKPOINT_PAUSE));
+            assert_eq!(pressure.checkpoint_retry_time(), Some(start + 2 * CHECKPOINT_PAUSE));
+            pressure.record_saved_checkpoint();
+        }
     }
 }

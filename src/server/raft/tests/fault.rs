@@ -66,7 +66,7 @@ impl Fs for Breaking {
 
     fn space(&self, _folder: &Path) -> io::Result<Space> {
         let free = if self.full.load(Ordering::SeqCst) { 0 } else { u64::MAX };
-        Ok(Space { total: self.volume_bytes.unwrap_or(u64::MAX), free })
+        Ok(Space { total: self.volume_bytes.unwrap_or(u64::MAX), free, lacks_inodes: false })
     }
 }
 

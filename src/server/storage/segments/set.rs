@@ -295,7 +295,7 @@ impl Segments {
         self.segment_bytes
     }
 
-    fn require(&self, Space { total, free }: Space, needed: u64) -> io::Result<()> {
+    fn require(&self, Space { total, free, .. }: Space, needed: u64) -> io::Result<()> {
         // Some file systems report no size.
         if free >= needed || total == 0 {
             return Ok(());

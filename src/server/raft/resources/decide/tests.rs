@@ -116,7 +116,7 @@ impl Case {
     }
 
     fn disk_full(self) -> Self {
-        let volume = Volume { name: "data", free: 0, reserve: MIB };
+        let volume = Volume { name: "data", free: 0, reserve: MIB, lacks_inodes: false };
         self.disk_nearly_full().with(|case| case.observed.measured.full_volume = Some(volume))
     }
 
