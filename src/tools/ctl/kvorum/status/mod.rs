@@ -2,6 +2,7 @@
 //!
 //! `survey` asks the members, `summary` decides what their responses mean, and `view` fills the shared screen.
 
+mod clocks;
 mod limits;
 pub(crate) mod summary;
 mod survey;

@@ -14,6 +14,7 @@ use kvorum_core::types::MemberId;
 use kvorum_core::verdict::{Cause, Verdict};
 use serde::Serialize;
 
+use super::clocks::find_drift;
 use super::limits::{find_resized, find_unequal};
 use super::survey::{Probe, Survey};
 use crate::base::diagnosis::REFUSED;
@@ -318,6 +319,10 @@ impl Summary {
             ));
         }
         let named = self.name_probes(survey);
+        warnings.extend(named.iter().filter_map(|(name, probe)| {
+            Some(format!("{name}: {}", probe.state.as_ref()?.hidden_disk_limit.as_ref()?))
+        }));
+        warnings.extend(self.clock_drift(survey));
         warnings.extend(find_unequal(&named));
         warnings.extend(named.iter().filter_map(|(name, probe)| find_resized(name, probe)));
         let ratios = not_aside(probes).flat_map(|probe| probe.values("kvorum_tenant_used_ratio"));
@@ -338,6 +343,18 @@ impl Summary {
     fn name_probes<'a>(&'a self, survey: &'a Survey) -> Vec<(&'a str, &'a Probe)> {
         let find = |member: &Member| survey.probes.iter().find(|probe| member.is_at(probe));
         self.members.iter().filter_map(|member| Some((&*member.name, find(member)?))).collect()
+    }
+
+    fn clock_drift(&self, survey: &Survey) -> Option<String> {
+        let name_of = |id: &str| {
+            let member = self.members.iter().find(|member| member.id == id);
+            member.map_or_else(|| id.to_owned(), |member| member.name.clone())
+        };
+        find_drift(&self.name_probes(survey), name_of)
+    }
+
+    fn action_for_clocks(&self, survey: &Survey) -> Option<String> {
+        self.clock_drift(survey).map(|_| "Synchronize the members' clocks, for example with NTP.".to_owned())
     }
 
     fn names(&self, matches: impl Fn(&Member) -> bool) -> String {
@@ -420,6 +437,7 @@ impl Summary {
         };
         let diverged = reporting(|state| state.reason_code == Some(ReasonCode::DataDiverged));
         let blocked = reporting(|state| state.blocked.is_some());
+        let unwritable = reporting(|state| state.hidden_disk_limit.is_some());
         let starting =
             self.names(|member| survey.probes.iter().any(|probe| member.is_at(probe) && is_starting(probe)));
         let unfenced = of_earlier_epochs(survey.probes.iter().filter(|probe| !is_foreign(survey, probe)));
@@ -460,6 +478,9 @@ impl Summary {
             _ if self.has_alarm("CORRUPT") => {
                 "Replace the member that the CORRUPT alarm names (docs/fix/damaged-data.md).".to_owned()
             }
+            _ if !unwritable.is_empty() && (self.has_alarm("NOSPACE") || !full.is_empty()) => format!(
+                "Follow the warning above for {unwritable}. A disarm alone does not help (docs/fix/full.md)."
+            ),
             _ if !full.is_empty() => {
                 format!(
                     "Free space on the volume of {full}, which then returns (docs/fix/full.md)."
@@ -503,7 +524,13 @@ impl Summary {
             _ if down.is_empty() && !damaged.is_empty() => {
                 format!("Wait for the repair of {damaged}. If it stalls, see docs/fix/damaged-data.md.")
             }
-            _ if down.is_empty() => return migration.or_else(|| self.action_for_learners()).or_else(|| self.action_for_two_voters()),
+            _ if down.is_empty() && !unwritable.is_empty() => format!("Follow the warning above for {unwritable}."),
+            _ if down.is_empty() => {
+                return migration
+                    .or_else(|| self.action_for_learners())
+                    .or_else(|| self.action_for_clocks(survey))
+                    .or_else(|| self.action_for_two_voters());
+            }
             _ => format!(
                 "Start or replace {down}. Further failures that the cluster survives: {}.",
                 up.saturating_sub(quorum)

@@ -1,6 +1,6 @@
 //! Summaries of surveys that are hard to cause on real members. `tests/ctl/status.rs` covers the rest.
 
-use kvorum_client::{Link, MemberState, RepairState, ServerState};
+use kvorum_client::{Link, Measured, MemberState, RepairState, ServerState};
 use kvorum_core::space::{Forecast, Limit, Usage};
 use kvorum_core::verdict::{Cause, Verdict};
 use kvorum_proto::etcdserverpb as pb;
@@ -484,4 +484,45 @@ fn a_resized_member_needs_a_restart() {
     };
     assert!(warnings(2 << 20).contains("from 1.0 MiB to 2.0 MiB. Restart it"));
     assert_eq!([0, 1_040_000].map(warnings), ["", ""]);
+}
+
+#[test]
+fn a_volume_without_inodes_needs_neither_space_nor_a_disarm() {
+    let changes: [fn(&mut Survey); 3] = [
+        |_| {},
+        |survey| status(survey, 0).errors = vec!["memberID:3 alarm:NOSPACE ".into()],
+        |survey| survey.probes[2].state.as_mut().unwrap().verdict = Some(Cause::VolumeFull.into()),
+    ];
+    for change in changes {
+        let summary = summarize(|survey| {
+            survey.probes[2].state.as_mut().unwrap().hidden_disk_limit = Some("no free inodes".into());
+            change(survey);
+        });
+        assert!(summary.warnings.contains(&"m3: no free inodes".to_owned()), "{summary:?}");
+        assert!(summary.action.unwrap().starts_with("Follow the warning above for m3."));
+    }
+}
+
+#[test]
+fn a_clock_drift_is_reported_unless_the_network_explains_it() {
+    let measure = |ahead_millis: i64, error_millis: u64, up: bool| {
+        let measured = Measured {
+            clock_ahead_micros: ahead_millis * 1000,
+            clock_error_micros: error_millis * 1000,
+            ..Measured::default()
+        };
+        let link = Link { member: "3".into(), up, settled: up, measured: Some(measured) };
+        summarize(|survey| survey.probes[0].state.as_mut().unwrap().links = vec![link])
+    };
+    for (summary, expected) in [
+        (measure(3_599_990, 20, true), "The clock of m3 is 1h ahead of m1."),
+        (measure(-2000, 20, true), "The clock of m1 is 2s ahead of m3."),
+    ] {
+        assert!(matches!(&summary.warnings[..], [warning] if warning.starts_with(expected)), "{summary:?}");
+        assert_eq!(summary.phase, Phase::Running);
+        assert!(summary.action.unwrap().starts_with("Synchronize the members' clocks"));
+    }
+    for summary in [measure(1000, 0, true), measure(3000, 2500, true), measure(3_600_000, 20, false)] {
+        assert!(summary.warnings.is_empty() && summary.action.is_none(), "{summary:?}");
+    }
 }
