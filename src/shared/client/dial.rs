@@ -108,7 +108,7 @@ async fn lookup(names: &Names, host: &str, port: u16) -> io::Result<Vec<SocketAd
     let not_found =
         |problem: String| io::Error::new(io::ErrorKind::NotFound, format!("lookup {host}: {problem}"));
     let addresses = names.addresses(host).await.map_err(|error| not_found(error.to_string()))?;
-    Ok(addresses.into_iter().map(|address| SocketAddr::new(address, port)).collect())
+    addresses.into_iter().map(|address| dial::socket_address(host, address, port)).collect()
 }
 
 async fn connect_tcp(source: Option<IpAddr>, addresses: &[SocketAddr]) -> io::Result<TcpStream> {

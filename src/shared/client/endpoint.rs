@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use http::Uri;
-use kvorum_core::host_url::HostUrl;
+use kvorum_core::host_url::{HostUrl, split_zone};
 use kvorum_tls::CertificateRejection;
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -34,10 +34,10 @@ pub(super) enum Address {
 }
 
 impl Address {
-    /// As a URL writes it, and the header `Host`.
+    /// As a URL writes it, and the header `Host`. A zone is left out, because it means nothing to the server.
     pub(super) fn authority(&self) -> String {
         match self {
-            Address::Tcp { host, port, .. } if host.contains(':') => format!("[{host}]:{port}"),
+            Address::Tcp { host, port, .. } if host.contains(':') => format!("[{}]:{port}", self.host()),
             Address::Tcp { host, port, .. } => format!("{host}:{port}"),
             Address::Unix { .. } => "localhost".to_owned(),
         }
@@ -51,7 +51,7 @@ impl Address {
     /// Returns the name to verify in the certificate. For a socket, etcd uses the file name without `:PORT`.
     pub(super) fn host(&self) -> &str {
         match self {
-            Address::Tcp { host, .. } => host,
+            Address::Tcp { host, .. } => split_zone(host).0,
             Address::Unix { path, .. } => {
                 let file = path.rsplit_once('/').map_or(path.as_str(), |(_, file)| file);
                 file.rsplit_once(':').map_or(file, |(host, _)| host)

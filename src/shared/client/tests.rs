@@ -29,6 +29,16 @@ fn endpoints_are_read_as_users_write_them() {
     }
 }
 
+#[tokio::test]
+async fn an_address_with_a_zone_is_neither_looked_up_nor_sent_with_it() {
+    for text in ["https://[fe80::1%25br-lan]:2379", "[fe80::1%br-lan]:2379"] {
+        let address = parse_address(text, true).unwrap();
+        assert_eq!((address.host(), address.origin().as_str()), ("fe80::1", "https://[fe80::1]:2379"));
+    }
+    let found = Names::default().addresses("fe80::1%25br-lan").await.unwrap();
+    assert_eq!(found, ["fe80::1".parse::<std::net::IpAddr>().unwrap()]);
+}
+
 #[test]
 fn tls_is_spoken_where_the_scheme_or_else_the_client_says_so() {
     for (text, by_default, wanted) in [

@@ -1,7 +1,7 @@
 //! Connecting to a host that has several addresses, some of which may lead nowhere.
 
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, SocketAddr, SocketAddrV6};
 use std::time::Duration;
 
 use futures::StreamExt;
@@ -9,8 +9,38 @@ use futures::stream::FuturesUnordered;
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::sleep;
 
+use crate::host_url::split_zone;
+
 /// An address that says nothing holds up the next one for so long (RFC 8305, section 5).
 const NEXT_AFTER: Duration = Duration::from_millis(250);
+
+/// Returns the socket address for `ip`, which is an address of `host`. It has the host's zone, if there is one.
+///
+/// # Errors
+/// `NotFound` if the zone names no interface.
+pub fn socket_address(host: &str, ip: IpAddr, port: u16) -> io::Result<SocketAddr> {
+    let (IpAddr::V6(address), Some(zone)) = (ip, split_zone(host).1) else {
+        return Ok(SocketAddr::new(ip, port));
+    };
+    let index = zone.parse::<u32>().or_else(|_| interface_index(zone)).map_err(|error| {
+        io::Error::new(
+            io::ErrorKind::NotFound,
+            format!("cannot find the network interface {zone:?}: {error}"),
+        )
+    })?;
+    Ok(SocketAddrV6::new(address, port, 0, index).into())
+}
+
+/// Asks the kernel, because `/sys/class/net` may show the interfaces of another network namespace.
+#[cfg(target_os = "linux")]
+fn interface_index(name: &str) -> io::Result<u32> {
+    Ok(rustix::net::netdevice::name_to_index(std::os::unix::net::UnixDatagram::unbound()?, name)?)
+}
+
+#[cfg(not(target_os = "linux"))]
+fn interface_index(_name: &str) -> io::Result<u32> {
+    Err(io::Error::new(io::ErrorKind::Unsupported, "use its index on this system"))
+}
 
 /// Connects to whichever of these answers first. They are tried in their order, each as soon as the one before has
 /// refused or has said nothing for a moment; for how long all in all is for the caller to say.
@@ -43,7 +73,11 @@ async fn connect_to(source: Option<IpAddr>, address: SocketAddr) -> io::Result<T
     let attempt = async {
         let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
         if let Some(source) = source.filter(|source| source.is_ipv4() == address.is_ipv4()) {
-            socket.bind(SocketAddr::new(source, 0))?;
+            // A link-local source needs the destination's zone.
+            let mut local = address;
+            local.set_ip(source);
+            local.set_port(0);
+            socket.bind(local)?;
         }
         socket.connect(address).await
     };
@@ -69,6 +103,18 @@ mod tests {
             waiting.push(stream.unwrap());
         }
         (address, (listener, waiting))
+    }
+
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn a_zone_is_the_name_or_the_index_of_an_interface() {
+        let ip: IpAddr = "fe80::1".parse().unwrap();
+        let address = |host: &str| socket_address(host, ip, 2380).map(|address| address.to_string());
+        assert_eq!(address("fe80::1%25lo").unwrap(), "[fe80::1%1]:2380");
+        assert_eq!(address("fe80::1%257").unwrap(), "[fe80::1%7]:2380");
+        assert_eq!(address("db.test").unwrap(), "[fe80::1]:2380");
+        let error = address("fe80::1%25missing0").unwrap_err();
+        assert!(error.to_string().contains("interface \"missing0\""), "{error}");
     }
 
     #[tokio::test]

@@ -1,7 +1,7 @@
 //! URLs of members as etcd takes them: a scheme, a host and a port, nothing else.
 
 use std::fmt;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 
 use serde::{Deserialize, Serialize};
 
@@ -79,7 +79,7 @@ impl HostUrl {
         self.scheme
     }
 
-    /// A name, an address without brackets, or the path of a Unix socket.
+    /// A name, an address without brackets but with its zone, or the path of a Unix socket.
     pub fn host(&self) -> &str {
         &self.host
     }
@@ -88,7 +88,7 @@ impl HostUrl {
     /// as in etcd's client.
     pub fn server_name(&self) -> &str {
         if !self.scheme.is_unix() {
-            return &self.host;
+            return split_zone(&self.host).0;
         }
         let file = self.host.rsplit('/').next().unwrap_or_default();
         file.rsplit_once(':').map_or(file, |(name, _)| name)
@@ -105,7 +105,7 @@ impl HostUrl {
 
     /// The host when it is an address; `localhost` is none.
     pub fn ip(&self) -> Option<IpAddr> {
-        self.host.parse().ok()
+        split_zone(&self.host).0.parse().ok()
     }
 
     /// The same URL on another host.
@@ -117,6 +117,17 @@ impl HostUrl {
             host: host.to_owned(),
             port: self.port,
         }
+    }
+}
+
+/// Splits an IPv6 address from its zone, which is the name or the index of an interface. A URL writes `fe80::1%25eth0`
+/// (RFC 6874), and other text `fe80::1%eth0`. Any other host has no zone.
+pub fn split_zone(host: &str) -> (&str, Option<&str>) {
+    match host.split_once('%') {
+        Some((address, zone)) if !zone.is_empty() && address.parse::<Ipv6Addr>().is_ok() => {
+            (address, Some(zone.strip_prefix("25").filter(|rest| !rest.is_empty()).unwrap_or(zone)))
+        }
+        _ => (host, None),
     }
 }
 
@@ -197,6 +208,19 @@ impl From<HostUrl> for String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_an_ipv6_address_has_a_zone() {
+        for (host, zone) in [("fe80::1%25eth0.7", "eth0.7"), ("fe80::1%eth0", "eth0"), ("fe80::1%25", "25")] {
+            assert_eq!(split_zone(host), ("fe80::1", Some(zone)));
+        }
+        for host in ["fe80::1", "fe80::1%", "10.0.0.1%eth0", "db%25eth0"] {
+            assert_eq!(split_zone(host), (host, None));
+        }
+        let url = HostUrl::parse("https://[fe80::1%25eth0]:2380").expect("a URL");
+        assert_eq!(url.ip(), "fe80::1".parse::<IpAddr>().ok());
+        assert_eq!((url.host(), url.server_name()), ("fe80::1%25eth0", "fe80::1"));
+    }
 
     #[test]
     fn urls_are_kept_as_they_were_written() {

@@ -131,7 +131,7 @@ fn bind_tcp(url: &HostUrl, options: SocketOptions) -> io::Result<TcpListener> {
         socket.listen(BACKLOG)?;
         TcpListener::from_std(socket.into())
     };
-    let addresses = to_listen_on(SocketAddr::new(ip, url.port()));
+    let addresses = to_listen_on(kvorum_core::dial::socket_address(url.host(), ip, url.port())?);
     let mut bound = Err(io::ErrorKind::AddrNotAvailable.into());
     for address in addresses {
         bound = bind(address);

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use kvorum_core::dial::socket_address;
 use kvorum_core::hints::PeerHints;
 use kvorum_core::host_url::HostUrl;
 
@@ -45,7 +46,7 @@ impl Names {
                 tokio::time::timeout(timeout, (self.resolve)(name.to_owned())).await.map_err(timed_out)??
             }
         };
-        Ok(ips.into_iter().map(|ip| SocketAddr::new(ip, url.port())).collect())
+        ips.into_iter().map(|ip| socket_address(name, ip, url.port())).collect()
     }
 }
 
@@ -56,7 +57,11 @@ mod tests {
     #[tokio::test]
     async fn only_names_are_resolved() {
         let names = Names::by(|_| async { Ok(vec![IpAddr::from([10, 0, 0, 9])]) });
-        for (url, address) in [("http://[::1]:2380", "[::1]:2380"), ("https://m1:2380", "10.0.0.9:2380")] {
+        for (url, address) in [
+            ("http://[::1]:2380", "[::1]:2380"),
+            ("http://[fe80::1%257]:2380", "[fe80::1%7]:2380"),
+            ("https://m1:2380", "10.0.0.9:2380"),
+        ] {
             let found = names.addresses(&HostUrl::parse(url).unwrap(), Duration::from_secs(9)).await.unwrap();
             assert_eq!(found, [address.parse().unwrap()]);
         }

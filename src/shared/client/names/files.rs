@@ -1,7 +1,10 @@
 //! Parses hosts(5) and resolv.conf(5). As in Go, a line or an option that is not understood is skipped.
 
-use std::net::{IpAddr, Ipv6Addr, SocketAddr, SocketAddrV6};
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
+
+use kvorum_core::dial::socket_address;
+use kvorum_core::host_url::split_zone;
 
 const DNS_PORT: u16 = 53;
 const SERVERS_MAX: usize = 3;
@@ -100,11 +103,7 @@ fn servers(text: &str) -> Vec<SocketAddr> {
 
 /// A link-local server names its interface, as in `fe80::1%eth0`.
 fn server_address(text: &str) -> Option<SocketAddr> {
-    let Some((address, zone)) = text.split_once('%') else {
-        return Some(SocketAddr::new(text.parse().ok()?, DNS_PORT));
-    };
-    let by_name =
-        || std::fs::read_to_string(format!("/sys/class/net/{zone}/ifindex")).ok()?.trim().parse().ok();
-    let interface = zone.parse().ok().or_else(by_name)?;
-    Some(SocketAddrV6::new(address.parse::<Ipv6Addr>().ok()?, DNS_PORT, 0, interface).into())
+    let ip = split_zone(text).0.parse().ok()?;
+    // Without the escape, the start of an index such as 251 would be taken for one.
+    socket_address(&text.replace('%', "%25"), ip, DNS_PORT).ok()
 }

@@ -20,6 +20,7 @@ use std::time::Duration;
 use std::{fs, io};
 
 use hickory_proto::rr::{Name, RData, RecordType};
+use kvorum_core::host_url::split_zone;
 use parking_lot::Mutex;
 
 use self::files::{DnsConfig, Hosts};
@@ -70,12 +71,12 @@ impl Names {
         self.overrides.iter().find_map(|(from, to)| (*from == format!("{host}:{port}")).then_some(*to))
     }
 
-    /// The addresses of a host now; an IP address stands for itself.
+    /// The addresses of a host now; an IP address stands for itself, without its zone.
     ///
     /// # Errors
     /// `NotFound` when name servers say that it has none, any other kind when nobody says anything.
     pub async fn addresses(&self, host: &str) -> io::Result<Vec<IpAddr>> {
-        if let Ok(ip) = host.parse() {
+        if let Ok(ip) = split_zone(host).0.parse() {
             return Ok(vec![ip]);
         }
         if let Some(result) = self.recent.as_ref().and_then(|recent| recent.get(host)) {
