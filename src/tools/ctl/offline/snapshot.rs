@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use kvorum_bootstrap::{RestoreError, RestoreOptions};
 use kvorum_client::Client;
-use tempfile::NamedTempFile;
+use tempfile::TempPath;
 
 use crate::base::fail::{Exit, Failure, describe, describe_io};
 use crate::base::globals::Globals;
@@ -70,9 +70,10 @@ async fn save_directory(directory: Directory, path: &Path) -> Result<(), Failure
             "cannot save to {path:?}: choose a path outside the data directory"
         )));
     }
-    let partial = PartialFile::create(path)?;
-    let file = partial.file.as_file().try_clone()?;
-    tokio::task::spawn_blocking(move || directory.write_snapshot(&file)).await.map_err(Failure::failed)??;
+    let mut partial = PartialFile::create(path)?;
+    let file = partial.file;
+    let write = move || directory.write_snapshot(&file).map(|()| file);
+    partial.file = tokio::task::spawn_blocking(write).await.map_err(Failure::failed)??;
     partial.verify_and_commit().await
 }
 
@@ -98,8 +99,11 @@ async fn download(client: &Client, file: &mut PartialFile<'_>) -> Result<String,
 }
 
 /// A private temporary file next to its destination. Dropping it deletes it.
+///
+/// A mounted bucket shows a file only once it is closed, so the file is closed before its name is used.
 struct PartialFile<'a> {
-    file: NamedTempFile,
+    file: File,
+    temporary: TempPath,
     path: &'a Path,
     directory: &'a Path,
 }
@@ -116,7 +120,8 @@ impl<'a> PartialFile<'a> {
         let directory = parent_of(path);
         let prefix = format!("{}.", name.display());
         let file = tempfile::Builder::new().prefix(&prefix).suffix(".part").tempfile_in(directory);
-        Ok(PartialFile { file: file.map_err(|error| io_failure("create", path, &error))?, path, directory })
+        let (file, temporary) = file.map_err(|error| io_failure("create", path, &error))?.into_parts();
+        Ok(PartialFile { file, temporary, path, directory })
     }
 
     fn write(&mut self, bytes: &[u8]) -> Result<(), Failure> {
@@ -124,16 +129,24 @@ impl<'a> PartialFile<'a> {
     }
 
     async fn verify_and_commit(self) -> Result<(), Failure> {
-        let PartialFile { file, path, directory } = self;
-        let partial = file.path().to_owned();
+        let PartialFile { file, temporary, path, directory } = self;
+        let closed =
+            tokio::task::spawn_blocking(move || sync_and_close(file)).await.map_err(Failure::failed)?;
+        closed.map_err(|error| io_failure("write", path, &error))?;
+        let partial = temporary.to_path_buf();
         let verify = move || kvorum_snapshot::verify(&partial, &progress("Verifying"));
         tokio::task::spawn_blocking(verify).await.map_err(Failure::failed)?.map_err(Failure::failed)?;
-        file.as_file().sync_all().map_err(|error| io_failure("fsync", path, &error))?;
-        file.persist(path).map_err(|error| io_failure("rename the download to", path, &error.error))?;
+        temporary.persist(path).map_err(|error| io_failure("rename the download to", path, &error.error))?;
         File::open(directory)
             .and_then(|directory| directory.sync_all())
             .map_err(|error| io_failure("fsync", directory, &error))
     }
+}
+
+/// A mounted bucket or a share may report a failed upload only at the close, which dropping the file would hide.
+fn sync_and_close(file: File) -> std::io::Result<()> {
+    file.sync_all()?;
+    Ok(nix::unistd::close(file)?)
 }
 
 fn io_failure(action: &str, path: &Path, error: &std::io::Error) -> Failure {
@@ -275,5 +288,18 @@ mod tests {
             assert_eq!(std::fs::read(&path).unwrap(), if result.is_ok() { download } else { b"previous" });
             assert_eq!(directory.path().read_dir().unwrap().count(), 1);
         }
+    }
+
+    /// A pipe cannot be synced, and the empty file would fail the verification with another message.
+    #[tokio::test]
+    async fn the_file_is_finished_before_it_is_verified() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("backup.db");
+        let mut partial = PartialFile::create(&path).unwrap();
+        let (_reader, writer) = std::io::pipe().unwrap();
+        partial.file = File::from(std::os::fd::OwnedFd::from(writer));
+        let failure = partial.verify_and_commit().await.unwrap_err();
+        assert!(failure.text.contains("could not write"), "{failure:?}");
+        assert_eq!(directory.path().read_dir().unwrap().count(), 0);
     }
 }
