@@ -13,3 +13,4 @@ mod pages;
 mod rust_api;
 mod source;
 mod tiers;
+mod units;
