@@ -52,6 +52,7 @@ parts! {
     Watchers = client_bytes(limit), "Watchers, or fewer if their keys are long", "The stream ends with `Unavailable`. One that needs over a quarter of the budget stays, and its new watcher is cancelled";
     Elements = limit / 16, "Operations and list items of all requests", "Requests wait. A larger request is refused";
     Renewals = limit / 32, "Lease renewals in flight, beyond 8 for each stream", "The stream waits for its earlier renewals";
+    Tokens = (limit / 32).min(64 * MIB), "Simple tokens, at 320 bytes each", "The longest idle token is evicted, and its client logs in again";
     Uploads = limit / 24, "gRPC messages over 16 KiB. JSON has as much, but counts three times", "Requests wait for up to 30 s";
     Unmetered = (limit / 2048).clamp(64 * KIB, u32::MAX.into()), "gRPC metadata, or one WebSocket message", "The request is refused";
     StreamWindow = stream_window(limit, DEFAULT_MESSAGE_BYTES_MAX), "The unread input of one stream, with the default `--max-request-bytes`", "The client waits";
@@ -68,7 +69,7 @@ parts! {
     SmallResponses = limit / 32, "Responses of 4 to 64 KiB that cannot stream, until they are built", "Requests wait";
     LargeFrames = (limit / 64).min(16 * MIB), "Large pieces of responses that are being sent", "Responses are sent in pieces of 32 KiB";
     Pieces = limit / 16, "Other values over 64 KiB that are being sent", "Streams take turns";
-    Gateway = limit / 16, "Messages over 64 KiB of JSON streams over HTTP, counted three times", "Streams wait for up to 30 s, and then fail with `Unavailable`. A larger message is sent in several chunks";
+    Gateway = limit / 16, "Messages over 64 KiB of JSON streams over HTTP/1 and of WebSockets, counted three times", "Clients that have stalled for 5 s are closed. A message that has waited 10 s, or is larger, is sent in several chunks or frames";
     SourceResponse = limit / 4, "Responses of etcd to reads during a switch, twice until they are encoded", "Reads wait. A larger response fails";
 }
 

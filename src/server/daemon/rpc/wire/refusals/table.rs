@@ -81,7 +81,6 @@ table! {
             "A large request has stalled for 2 s while others wait, and the budget for waiting has no space for it: `request timed out`";
         NoRoomForResponse: Interrupts, None, "Memory is short, and a lock or an election needs a response over 64 KiB";
         ResponseEvicted: Interrupts, None, "A large response has stalled for 5 s while other requests wait for its memory";
-        GatewayMemoryTimeout: Interrupts, None, "A JSON response has waited 30 s for memory that slow clients hold";
         StreamMessageTooLarge: Lasts(Code::ResourceExhausted), None, "A message on a stream exceeds the whole budget";
         TooManyElements: Lasts(Code::ResourceExhausted), None, "A request has more operations than the whole budget";
         ResponseTooLarge: Lasts(Code::ResourceExhausted), None, "A response that cannot stream exceeds its budget";
@@ -100,7 +99,7 @@ table! {
 
         // Access.
         AuthPending: Pending, Some(ReasonCode::AuthPending), "The cluster requires authentication, which is not enabled yet";
-        StreamPredatesAuth: Interrupts, None, "A stream was opened before authentication was enforced";
+        StreamPredatesAuth: Interrupts, None, "A stream was opened before authentication was enforced, or before a snapshot changed users or roles";
         AuthRequired: Lasts(Code::FailedPrecondition), Some(ReasonCode::AuthRequired),
             "The cluster requires authentication, so it cannot be disabled";
         CredentialRejected: Lasts(Code::Unauthenticated), Some(ReasonCode::CredentialRejected),
@@ -150,6 +149,8 @@ table! {
         Reconnect: Graceful, "A refusal asks the client to reconnect, and the connection is at least 5 s old";
         Shed: Abrupt, "Memory is nearly exhausted, and the connection is among those that hold the most";
         Evicted: Abrupt, "A new connection takes this one's place at the connection limit";
+        NotReading: Abrupt,
+            "An HTTP/1 stream or a WebSocket has stalled for 5 s in a message over 64 KiB while others wait for its memory";
         FrameFlood: Abrupt,
             "The client has sent over 100 empty DATA frames, or four million small ones are unread: GOAWAY `too_many_data_frames`";
         HeadersTooLarge: Abrupt, "The headers of a request exceed their limit. The member responds with 431 if it can";
