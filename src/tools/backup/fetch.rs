@@ -37,7 +37,9 @@ pub async fn fetch(
     let risks = [access::assess_file(&catalog, manifest), withheld::assess(&skipped, &plan)?];
     accepted.require_all(risks.into_iter().flatten())?;
     let file = output.create()?;
-    write_snapshot(store, manifest, file.reopen().map_err(|error| output.failed(&error))?, progress).await?;
+    // A mounted bucket cannot open a file by its name while that is being written.
+    let handle = file.as_file().try_clone().map_err(|error| output.failed(&error))?;
+    write_snapshot(store, manifest, handle, progress).await?;
     let snapshot_bytes = output.persist(file).map_err(|error| output.failed(&error))?;
     let warning = tenants::are_held(manifest).then(|| {
         format!(
