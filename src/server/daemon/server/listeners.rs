@@ -199,12 +199,10 @@ impl Ports {
         member: &Member,
         metrics: &Metrics,
     ) -> rpc::DrainControl {
-        let rpc::Routers { grpc, methods, gateway, forwarder, drain } =
-            services(config, identity, member, metrics).routers(
-                migration_settings(config),
-                self.audit.clone(),
-                config.distributed_tracing.as_ref(),
-            );
+        let rpc::Routers { grpc, methods, gateway, forwarder, drain } = services(
+            config, identity, member, metrics,
+        )
+        .routers(migration_settings(config), self.audit.clone(), config.distributed_tracing.as_ref());
         self.facts.replace(Arc::new(Running {
             raft: member.raft.clone(),
             state: member.state.clone(),
