@@ -2,7 +2,7 @@
 # Words are counted as by `wc -w`. Generated pages and blocks, develop/ and decisions/ do not count.
 
 # The sum of `pages`. Lower it with each budget that you lower, and never raise it.
-total: 83232
+total: 70503
 
 # The features of 0.8 may add pages or raise budgets by this many words in all.
 allowance: 4700
@@ -10,19 +10,22 @@ allowance: 4700
 # The words that those features have taken, such as `backups/restore.md: 150`. They add to the page's entry in `pages`,
 # if it has one.
 features:
-  SUMMARY.md: 11
+  SUMMARY.md: 14
   backups/back-up.md: 28
+  clients/gateway.md: 64
   fix/quorum-on-kubernetes.md: 10
   kubernetes/without-volumes.md: 549
+  move/convert.md: 15
+  operate/sizing.md: 17
+  operate/tracing.md: 200
   operate/upgrade.md: 36
-  reference/benchmarks.md: 99
-  reference/permissions.md: 1
+  reference/permissions.md: 31
   start/on-kubernetes.md: 11
 
 # If you rewrite a page, lower its budget. If you move text to another page, move its words too.
 pages:
   README.md: 191
-  SUMMARY.md: 402
+  SUMMARY.md: 411
   backups/archive.md: 800
   backups/back-up.md: 1200
   backups/drills.md: 450
@@ -32,29 +35,29 @@ pages:
   backups/restore.md: 1300
   backups/stores.md: 1000
   backups/undo.md: 1080
-  clients/examples.md: 264
-  clients/gateway.md: 1152
-  clients/leases-and-locks.md: 705
+  clients/examples.md: 225
+  clients/gateway.md: 700
+  clients/leases-and-locks.md: 525
   clients/recipes.md: 1150
-  clients/rust.md: 806
-  fix/README.md: 1157
+  clients/rust.md: 600
+  fix/README.md: 800
   fix/backups.md: 500
   fix/certificates.md: 248
-  fix/damaged-data.md: 1399
-  fix/full.md: 1302
+  fix/damaged-data.md: 700
+  fix/full.md: 850
   fix/member.md: 1300
   fix/nodes.md: 600
   fix/operator-stuck.md: 1000
-  fix/quorum-on-hosts.md: 2405
+  fix/quorum-on-hosts.md: 1500
   fix/quorum-on-kubernetes.md: 1300
   fix/restore.md: 350
-  fix/slow.md: 676
+  fix/slow.md: 550
   fix/switch.md: 711
-  hosts/discovery.md: 1016
-  hosts/install.md: 1290
-  hosts/members.md: 1751
+  hosts/discovery.md: 600
+  hosts/install.md: 1050
+  hosts/members.md: 1150
   hosts/snapshots.md: 450
-  hosts/tls-and-users.md: 926
+  hosts/tls-and-users.md: 850
   kubernetes/gitops.md: 1100
   kubernetes/members.md: 900
   kubernetes/operator.md: 600
@@ -79,21 +82,21 @@ pages:
   operate/tenant-limits.md: 700
   operate/tenants.md: 1000
   operate/upgrade.md: 3166
-  reference/benchmarks.md: 1770
-  reference/certificates.md: 1207
-  reference/chart-values.md: 215
-  reference/commands.md: 83
-  reference/files.md: 823
-  reference/flags.md: 76
-  reference/kvorumctl.md: 1202
-  reference/labels.md: 1080
-  reference/limits.md: 2742
-  reference/metrics.md: 148
+  reference/benchmarks.md: 900
+  reference/certificates.md: 800
+  reference/chart-values.md: 180
+  reference/commands.md: 50
+  reference/files.md: 275
+  reference/flags.md: 50
+  reference/kvorumctl.md: 750
+  reference/labels.md: 700
+  reference/limits.md: 800
+  reference/metrics.md: 130
   reference/names.md: 648
-  reference/permissions.md: 1346
-  reference/reasons.md: 275
-  reference/server.md: 1895
-  reference/storage.md: 2277
+  reference/permissions.md: 1000
+  reference/reasons.md: 190
+  reference/server.md: 825
+  reference/storage.md: 500
   start/backup-tutorial.md: 577
   start/compatibility.md: 1530
   start/guarantees.md: 1318
