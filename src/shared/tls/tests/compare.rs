@@ -16,7 +16,7 @@ use crate::verifier::Verifier;
 
 const RANDOM_CHAINS: usize = 1000;
 
-/// The cases that Go accepts and Kvorum refuses, with the reason. docs/reference/certificates.md lists the same.
+/// The cases that Go accepts and Kvorum refuses, with the reason.
 const ONLY_GO_ACCEPTS: &[(&[&str], &str)] = &[
     (&["rsa-1024", "p-224"], "the keys are too weak, and AWS-LC does not verify with them"),
     (&["ecdsa-with-parameter"], "a parameter other than NULL could change the meaning of the signature"),
