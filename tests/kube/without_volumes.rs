@@ -75,6 +75,9 @@ pub(crate) fn one_member(bench: &'static Bench) -> Result<()> {
     ensure!(error.contains("database space exceeded"), "{}", error.lines().last().unwrap_or_default());
     let member = bench.api.of_cluster("pods", NAME)?.remove(0);
     ensure!(member["status"]["containerStatuses"][0]["restartCount"] == 0, "the member was killed");
+    let deleted: Value = serde_json::from_str(&db.etcdctl(&["del", "filler/1", "filler0", "-w=json"])?)?;
+    db.etcdctl(&["compact", &deleted["header"]["revision"].to_string(), "--physical"])?;
+    db.wait_ready(1)?;
 
     let node = text(&member["spec"]["nodeName"]);
     drain(&db, &node, 1)?;
