@@ -71,6 +71,8 @@ pub enum Advice {
     RestoreOrDiscard {
         restore: String,
         discard: String,
+        /// The operator restores by itself as soon as it can use the backups.
+        is_retried: bool,
     },
     /// A problem whose own message names the fix, such as an invalid spec.
     Reported {
@@ -160,7 +162,10 @@ impl fmt::Display for Advice {
             Self::ReturnSource { member, node } => write!(f, "bring node {node} back, or delete the volume of {member} if the node is permanently lost"),
             Self::ReachSource { member } => write!(f, "check the logs, the node and the network of {member}; the recovery continues when it responds"),
             Self::RemovePlan { token } => write!(f, "remove status.recovery.plan, because its token {token} is invalid"),
-            Self::RestoreOrDiscard { restore, discard } => write!(f,
+            Self::RestoreOrDiscard { restore, discard, is_retried: true } => write!(f,
+                "fix what keeps the operator from using the backups, and it continues by itself; to choose the source \
+                 yourself, {restore}; to give up the backups and start an empty cluster, {discard}"),
+            Self::RestoreOrDiscard { restore, discard, .. } => write!(f,
                 "restore a volume, or {restore}; to discard all data and start an empty cluster, {discard}"),
             Self::Reported { message, .. } => f.write_str(message),
         }

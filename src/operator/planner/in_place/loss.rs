@@ -83,9 +83,11 @@ pub(super) fn repeated_failure(observed: &Observed, current: &CurrentRestore) ->
 pub(super) fn describe(observed: &Observed, current: &CurrentRestore, restored: &str) -> AcceptedLoss {
     let is_empty = current.request.as_ref().is_none_or(InPlaceRestore::is_empty);
     let (source, revision, message) = match is_empty {
-        true => {
-            (LossSource::Empty, None, "all data was lost and there was no backup; started empty".to_owned())
-        }
+        true => (
+            LossSource::Empty,
+            None,
+            "all data was lost and no backup was restored; started empty".to_owned(),
+        ),
         false => (
             LossSource::Backup,
             observed.memory().restore.and_then(|import| import.revision),

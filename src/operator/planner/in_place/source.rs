@@ -16,7 +16,8 @@ pub fn job_source(observed: &Observed, request: &JobRequest) -> (Bootstrap, &'st
         let restore = Origin::InPlace(request).restore().map(|source| source.into_owned());
         let bootstrap =
             Bootstrap { restore, transfer_pod: written.transfer_pod.clone(), ..Bootstrap::default() };
-        (bootstrap, "spec.recovery.restore")
+        let is_requested = observed.spec.recovery.restore.is_some();
+        (bootstrap, if is_requested { "spec.recovery.restore" } else { "the backups' spec.store" })
     };
     match request.kind {
         _ if request.schedule.is_some() => {

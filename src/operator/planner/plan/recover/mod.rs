@@ -51,6 +51,7 @@ use crate::assess::assess;
 use crate::effective::EffectiveSpec;
 use crate::hold::{Hold, Scope};
 use crate::import::kubectl::confirm_empty;
+use crate::in_place::{Finding, finding};
 use crate::observed::Observed;
 use crate::reason::{RecoveryStage, WaitingOn};
 use crate::step::{Plan, Step};
@@ -147,6 +148,7 @@ fn without_data(observed: &Observed, members: &Members<'_>) -> Plan {
     let advice = Advice::RestoreOrDiscard {
         restore: backups::restore_advice(observed),
         discard: confirm_empty(observed),
+        is_retried: observed.accepts_loss() && matches!(finding(observed), Finding::Blocked(_)),
     };
     ask(Hold { reason: ConditionReason::DataLost, detail, advice, scope: Scope::Recovery })
 }

@@ -71,6 +71,14 @@ fn an_unreadable_store_and_a_silent_member_are_holds() {
 }
 
 #[test]
+fn the_advice_for_an_unreadable_store_begins_with_its_repair() {
+    let mut model = after(3, Some(EmptyDir), true, &[Event::BreakStore, Event::Lose(0, 3)]);
+    wait(&mut model);
+    let advice = &model.world.status.next_step.as_ref().unwrap().message;
+    assert!(advice.starts_with("fix what keeps the operator from using the backups"), "{advice}");
+}
+
+#[test]
 fn an_exported_resource_waits_for_the_user() {
     let mut model = after(3, Some(EmptyDir), true, &[Event::Lose(0, 3)]);
     model.world.uid.push('+');
