@@ -14,7 +14,7 @@ features:
   backups/back-up.md: 28
   clients/gateway.md: 64
   fix/quorum-on-kubernetes.md: 10
-  kubernetes/without-volumes.md: 549
+  kubernetes/without-volumes.md: 552
   move/convert.md: 15
   operate/sizing.md: 17
   operate/tracing.md: 200

@@ -5,6 +5,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
+use kvorum_testkit::programs::program;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -195,7 +196,7 @@ impl EventsServer {
             "--listen-client-urls={store} --advertise-client-urls={store} --listen-peer-urls=http://127.0.0.1:{peer} \
              --unsafe-no-fsync"
         );
-        this.spawn(Command::new(env!("CARGO_BIN_EXE_kvorum")), &flags)?;
+        this.spawn(Command::new(program("kvorum")), &flags)?;
         let flags = format!(
             "--etcd-servers={store} --etcd-servers-overrides=/events#http://{events} --bind-address=127.0.0.1 \
              --advertise-address=127.0.0.1 --secure-port={port} --cert-dir=. --endpoint-reconciler-type=none \

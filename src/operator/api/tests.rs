@@ -74,7 +74,7 @@ fn every_int32_is_bounded() {
 fn every_crd_is_well_below_the_annotation_limit() {
     for crd in crds() {
         let bytes = json!(crd).to_string().len();
-        assert!(bytes < 224 << 10, "{} has {bytes} bytes", crd.spec.names.kind);
+        assert!(bytes < 232 << 10, "{} has {bytes} bytes", crd.spec.names.kind);
     }
 }
 

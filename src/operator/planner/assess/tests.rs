@@ -177,7 +177,7 @@ fn auth_is_turned_off_only_while_the_spec_asks() {
 fn the_advice_keeps_what_is_disabled_already() {
     let observed = with_volume(resource("{disable: [auth]}"), TlsMode::Strict, "{sections: [tls]}");
     let command = r#"kubectl patch kvorumcluster db --namespace prod --type merge --patch '{"spec":{"disable":["auth","tls"]}}'"#;
-    assert!(advise(&observed).ends_with(command), "{}", advise(&observed));
+    assert!(advise(&observed).ends_with(&format!("`{command}`")), "{}", advise(&observed));
 }
 
 #[test]

@@ -16,7 +16,7 @@
 //! A phase is published before the operator acts on it. The confirmation is a token from `job::confirm`. With `AcceptLoss`,
 //! the operator also makes requests of its own; see [`loss`].
 
-mod backups;
+pub(crate) mod backups;
 mod check;
 mod loss;
 mod source;
@@ -31,7 +31,6 @@ use kvorum_api::{
 };
 use serde_json::json;
 
-pub(crate) use self::backups::{Finding, finding};
 use self::check::blocker;
 pub(crate) use self::loss::accepted;
 pub use self::source::job_source;

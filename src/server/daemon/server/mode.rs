@@ -20,7 +20,8 @@ impl Mode {
     /// Both files change at once. `hold` is read first, so that a member is never released without its token.
     pub(super) fn read(directory: &Path) -> Result<Self, String> {
         let read = |name| {
-            let text = std::fs::read_to_string(directory.join(name));
+            let text =
+                kvorum_core::text::read(&directory.join(name), 1 << 20).map(kvorum_core::text::Text::lossy);
             text.map_err(|error| format!("--kvorum-mode-dir={}: read {name}: {error}", directory.display()))
         };
         let hold = read(HOLD_FILE)?.trim() == "true";

@@ -99,6 +99,9 @@ mod tests {
     #[test]
     fn a_stopped_operator_needs_action_even_if_all_members_serve() {
         let screen = show([Serving; 3], Operator::Stopped { lease: "system/kvorum".into() });
-        assert!(screen.contains("Start the operator; see `kubectl get pods -n system`"), "{screen}");
+        assert!(
+            screen.contains("Start the operator; see\n             kubectl get pods -n system\n"),
+            "{screen}"
+        );
     }
 }

@@ -578,7 +578,7 @@ mod tests {
         let warnings = schedule_warnings(json!({ "acknowledgedHistories": ["a"] }), status.clone());
         let command =
             r#"kvbs nightly -n prod --type=merge -p '{"spec":{"acknowledgedHistories":["a","b"]}}'"#;
-        assert!(warnings[0].ends_with(&format!("{command} --field-manager=kvorum-plugin")), "{warnings:?}");
+        assert!(warnings[0].ends_with(&format!("{command} --field-manager=kvorum-plugin`")), "{warnings:?}");
         assert!(schedule_warnings(json!({ "acknowledgedHistories": ["b"] }), status).is_empty());
     }
 

@@ -8,7 +8,7 @@ use kvorum_core::recovery;
 
 use super::backups::compare_with_backups;
 use super::classify::detection_window_end;
-use crate::in_place::{Finding, finding};
+use crate::in_place::backups::{Finding, finding};
 use crate::observed::Observed;
 use crate::plan::action::wait;
 use crate::reason::{Reason, RecoveryStage, WaitingOn};

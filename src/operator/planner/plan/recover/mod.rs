@@ -51,7 +51,7 @@ use crate::assess::assess;
 use crate::effective::EffectiveSpec;
 use crate::hold::{Hold, Scope};
 use crate::import::kubectl::confirm_empty;
-use crate::in_place::{Finding, finding};
+use crate::in_place::backups::{Finding, finding};
 use crate::observed::Observed;
 use crate::reason::{RecoveryStage, WaitingOn};
 use crate::step::{Plan, Step};

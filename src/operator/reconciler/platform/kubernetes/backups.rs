@@ -27,9 +27,9 @@ const IDLE_READ_INTERVAL: SignedDuration = SignedDuration::from_secs(30);
 pub(super) struct Read {
     time: Timestamp,
     /// `None` if they were not read.
-    backups: Option<Backups>,
-    schedules: Result<Vec<Schedule>, String>,
-    missing_key: Option<String>,
+    pub(super) backups: Option<Backups>,
+    pub(super) schedules: Result<Vec<Schedule>, String>,
+    pub(super) missing_key: Option<String>,
 }
 
 pub(super) type LastRead = Arc<Mutex<Option<Read>>>;
@@ -37,7 +37,7 @@ pub(super) type LastRead = Arc<Mutex<Option<Read>>>;
 impl Kubernetes {
     /// Reads the backups only while the cluster has no quorum or may still need to import its data. An error is part of
     /// the result, because it must not block the cluster's repair.
-    pub(super) async fn read_backups(&self, cluster: &KvorumCluster, observed: &mut Observed) {
+    pub(super) async fn read_backups(&self, cluster: &KvorumCluster, observed: &Observed) -> Option<Read> {
         let now = self.server.clock.now();
         let status = &observed.last_status;
         let lost_at = status.recovery.as_ref().and_then(|recovery| Some(recovery.since.as_ref()?.0));
@@ -47,9 +47,8 @@ impl Kubernetes {
             .is_some_and(|migration| migration.import.phase == ImportPhase::Following);
         let is_idle = lost_at.is_none() && (!observed.may_lack_data() || is_following);
         let accepts_loss = cluster.spec.recovery.policy == RecoveryPolicy::AcceptLoss;
-        observed.has_read_backups = false;
         if is_idle && !accepts_loss {
-            return;
+            return None;
         }
         let needs_backups = !is_idle && !observed.awaits_grants();
         let is_recent = |last: &Read| match now.duration_since(last.time).abs() {
@@ -59,7 +58,7 @@ impl Kubernetes {
             age => needs_backups && age < READ_INTERVAL && Some(last.time) >= lost_at,
         };
         let cached = self.backups.lock().clone().filter(is_recent);
-        let read = match cached {
+        Some(match cached {
             Some(read) => read,
             None => {
                 let restored = observed.memory().restored_point();
@@ -69,10 +68,7 @@ impl Kubernetes {
                 }
                 self.backups.lock().insert(read).clone()
             }
-        };
-        observed.has_read_backups = read.backups.is_some();
-        observed.backups = read.backups.unwrap_or_default();
-        (observed.schedules, observed.missing_key) = (read.schedules, read.missing_key);
+        })
     }
 
     async fn read_resources(

@@ -234,7 +234,12 @@ impl Platform for Kubernetes {
         observed.last_status.image = is_default.then(|| self.image_of(&found).name);
         observed.client_endpoint_ready = Some(endpoints::is_client_service_ready(&found).await);
         observed.topology = self.server.nodes.topology(self.server.client(), &observed);
-        Box::pin(self.read_backups(&found.cluster, &mut observed)).await;
+        let read = Box::pin(self.read_backups(&found.cluster, &observed)).await;
+        observed.has_read_backups = read.as_ref().is_some_and(|read| read.backups.is_some());
+        if let Some(read) = read {
+            observed.backups = read.backups.unwrap_or_default();
+            (observed.schedules, observed.missing_key) = (read.schedules, read.missing_key);
+        }
         observed.members = Box::pin(self.with_origins(observed.members, &observed.cluster.uid)).await?;
         if observed.awaits_grants() {
             observed.predecessor_claim = Box::pin(self.predecessor_claim(&found.cluster)).await?;
