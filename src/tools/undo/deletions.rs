@@ -135,12 +135,14 @@ impl DeletionFinder {
             let Some((prefix, name)) = split_namespace_key(key) else { continue };
             let belongs = |removal: &mut Removal| {
                 (start..=end.unwrap_or(i64::MAX)).contains(&removal.revision)
-                    && ObjectKey::parse(&prefix, &removal.key).is_some_and(|key| key.belongs_to(name))
+                    && ObjectKey::parse(&prefix, &removal.key)
+                        .is_some_and(|key| key.belongs_to(name) || key.is_address())
             };
             let own = Vec::from_iter(removals.extract_if(.., belongs));
             let is_lost = |removal: &Removal| {
                 removal.is_lost
-                    && ObjectKey::parse(&prefix, &removal.key).is_some_and(|key| !key.is_transient())
+                    && ObjectKey::parse(&prefix, &removal.key)
+                        .is_some_and(|key| !key.is_transient() && !key.is_address())
             };
             if own.iter().any(is_lost) {
                 let deletion = describe(&own.iter().collect());
@@ -373,6 +375,7 @@ mod tests {
             )
         };
         let name = || Some("a".to_owned());
+        assert_eq!(find_objects(&(life(1) + "/ipaddresses/10.0.0.1@16")), [(name(), 3, 13, false)]);
         assert_eq!(find_objects(&(life(1) + &life(2))), [(name(), 2, 23, false), (name(), 2, 13, true)]);
     }
 

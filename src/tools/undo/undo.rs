@@ -137,9 +137,12 @@ impl Undo {
         let pinned = confirmed.and_then(|id| id.source_revision);
         let to = match (&self.namespace, self.to, pinned) {
             (Some(_), Point::Now, Some(pinned)) => Point::Revision(pinned),
-            (Some(namespace), Point::Now, None) => Point::Revision(
-                kubernetes::before_deletion(&mut self.source, &self.keys.name, namespace, revision).await?,
-            ),
+            (Some(namespace), Point::Now, None) => {
+                let (past, prefix) = (&mut self.source, &self.keys.name);
+                let found = kubernetes::before_deletion(past, prefix, namespace, revision).await?;
+                kubernetes::warn_of_earlier_deletion(past, prefix, namespace, found).await?;
+                Point::Revision(found)
+            }
             _ => self.to,
         };
         let desired = match (to, pinned) {

@@ -70,6 +70,8 @@ fn a_deleted_namespace_returns_and_stays() {
         // The second deletion is only in the archive.
         let old_pods = scene.pods().await;
         scene.kubectl("delete namespace widgets --timeout=120s").await;
+        let plan = scene.archiver.ctl(&format!("{command} --dry-run -w json")).await.unwrap();
+        assert!(plan.contains("widgets was also deleted in revision"), "{plan}");
         let compacted = revision(&store).await;
         scene.archiver.wait_for(compacted).await;
         scene.archiver.ctl(&format!("compact {compacted} --physical")).await.unwrap();

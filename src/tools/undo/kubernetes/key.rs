@@ -35,6 +35,11 @@ impl<'a> ObjectKey<'a> {
         ["pods", "leases", "events", "services/endpoints", "endpointslices", "jobs"].contains(&self.resource)
     }
 
+    /// The API server deletes such an object with its Service, and creates it again for a Service that returns.
+    pub(crate) fn is_address(&self) -> bool {
+        self.resource == "ipaddresses"
+    }
+
     pub(crate) fn is_namespace(&self) -> bool {
         self.resource == "namespaces" && self.namespace.is_none()
     }

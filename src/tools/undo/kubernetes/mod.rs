@@ -13,6 +13,6 @@ mod select;
 
 pub use key::ObjectKey;
 pub(crate) use key::namespace_key;
-pub(crate) use moment::{before_deletion, before_mark, check_not_terminating};
+pub(crate) use moment::{before_deletion, before_mark, check_not_terminating, warn_of_earlier_deletion};
 pub(crate) use object::Object;
 pub(crate) use select::{SERVICES, select};

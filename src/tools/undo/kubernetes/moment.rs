@@ -85,6 +85,33 @@ pub(crate) async fn before_deletion(
     Ok(revision)
 }
 
+/// Warns if the cluster's history has the deletion of another namespace of that name before `revision`.
+pub(crate) async fn warn_of_earlier_deletion(
+    past: &mut Past,
+    prefix: &[u8],
+    namespace: &str,
+    revision: i64,
+) -> Result<()> {
+    let name = Bytes::from(namespace_key(prefix, namespace));
+    let (key, mut deleted) = (one_key(&name), None);
+    let first = past.cluster.first_readable(1).await?;
+    if first >= revision {
+        return Ok(());
+    }
+    let mut visit = |version: Version| {
+        deleted = deleted.max((version.kind() == Kind::Deleted).then_some(version.revision));
+    };
+    past.search_cluster(&key, Revisions::between(first, revision), &mut visit).await?;
+    if let Some(deleted) = deleted {
+        let before = before_mark(past, &name, deleted - 1).await;
+        past.warn(format!(
+            "namespace {namespace} was also deleted in revision {deleted}. For the objects that it had then, run the \
+             command with --to-revision {before} too, and first if they should win"
+        ));
+    }
+    Ok(())
+}
+
 /// The search for the last unmarked state of one key. The revisions after `last` have been tried.
 struct Search {
     key: Keys,

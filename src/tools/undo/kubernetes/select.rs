@@ -9,6 +9,7 @@ pub(crate) const SERVICES: &str = "services/specs";
 
 /// Ends a cycle of owners.
 const OWNERS_MAX: usize = 32;
+const NAMED_MAX: usize = 20;
 
 #[derive(Default)]
 pub(crate) struct Selection {
@@ -62,7 +63,24 @@ pub(crate) fn select(
             counts.join(", ")
         ));
     }
+    selection.warnings.extend(describe_replaced(prefix, namespace, desired, current));
     Ok(selection)
+}
+
+/// Names the objects that have been created again with other content, for example by GitOps.
+fn describe_replaced(prefix: &[u8], namespace: &str, desired: &State, current: &State) -> Option<String> {
+    let replaced = Vec::from_iter(desired.versions().filter_map(|old| {
+        let key = ObjectKey::parse(prefix, &old.key).filter(|key| key.namespace == Some(namespace))?;
+        let new = current.get(&old.key)?;
+        let is_replaced = new.create_revision != old.create_revision && new.digest != old.digest;
+        (is_replaced && !key.is_transient())
+            .then(|| format!("{}/{}", key.resource, key.name).escape_debug().to_string())
+    }));
+    let (named, others) = replaced.split_at(replaced.len().min(NAMED_MAX));
+    let others = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
+    (!named.is_empty()).then(|| {
+        format!("these objects exist again, and keep their new content: {}{others}", named.join(", "))
+    })
 }
 
 /// Returns `None` if a Service cannot be read.
@@ -137,6 +155,18 @@ fn owners_first(objects: &[(i64, Object)]) -> Vec<usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_object_that_exists_again_with_other_content_is_named() {
+        let desired = crate::state::tests::state(
+            "/secrets/a/new=1@2 /secrets/a/same=1@3 /secrets/b/new=1@4 /pods/a/p=1@5",
+        );
+        let current = crate::state::tests::state(
+            "/secrets/a/new=2@7 /secrets/a/same=1@8 /secrets/b/new=2@9 /pods/a/p=2@9",
+        );
+        assert!(describe_replaced(b"/", "a", &desired, &current).unwrap().ends_with("content: secrets/new"));
+        assert_eq!(describe_replaced(b"/", "a", &desired, &desired), None);
+    }
 
     #[test]
     fn an_owner_comes_first_even_if_it_is_younger() {
