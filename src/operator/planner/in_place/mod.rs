@@ -41,6 +41,7 @@ use crate::import::{self, Action, JobKind, JobRequest, Jobs, StandbyPhase, Verif
 use crate::job::confirm::Offer;
 use crate::job::policy::CONFIRMED;
 use crate::job::{self, Request, Run, Supervised};
+use crate::names::MemberName;
 use crate::observed::Observed;
 
 /// A confirmation must not take effect long after it was given, so a verification that has not started by then fails.
@@ -177,8 +178,7 @@ fn advance(observed: &Observed, current: &CurrentRestore, actions: &mut Vec<Acti
             Next::End(InPlaceResult::Refused, cause)
         }
         InPlacePhase::Stopping
-            if observed.pods().all(|(name, _)| crate::plan::is_held(observed, name))
-                && has_no_jobs(observed) =>
+            if observed.pods().all(|(name, _)| is_fenced(observed, name)) && has_no_jobs(observed) =>
         {
             Next::Continue(CurrentRestore {
                 phase: InPlacePhase::Restoring,
@@ -285,6 +285,11 @@ fn verify(observed: &Observed, current: CurrentRestore, actions: &mut Vec<Action
         _ => {}
     }
     Ok(Next::Continue(current))
+}
+
+/// A Pod that an earlier restore has set aside is no longer queried.
+fn is_fenced(observed: &Observed, name: &MemberName) -> bool {
+    crate::plan::is_held(observed, name) || assess(observed).is_set_aside(name)
 }
 
 fn has_no_jobs(observed: &Observed) -> bool {
