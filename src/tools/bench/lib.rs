@@ -9,6 +9,7 @@ mod comparison;
 mod costs;
 mod figures;
 mod flags;
+mod gateway;
 mod large_store;
 mod machine;
 mod markers;
@@ -17,8 +18,10 @@ mod output;
 mod page;
 mod pods;
 mod program;
+mod resources;
 mod tools;
 mod traffic;
+mod train;
 mod usage;
 mod versus;
 mod wait;
@@ -55,6 +58,8 @@ enum Benchmark {
     NoisyNeighbour(neighbour::Flags),
     /// Times restarts, backups and other maintenance of large stores under a memory limit (needs root)
     LargeStore(large_store::Flags),
+    /// Runs the training load for a profile-guided build of the server
+    Train(train::Flags),
 }
 
 /// Runs one command line (with the program's name in front) and returns the exit code.
@@ -84,6 +89,7 @@ impl Benchmark {
                 Benchmark::Bulk(flags) => wait::unless_interrupted(bulk::run(flags)).await?,
                 Benchmark::NoisyNeighbour(flags) => wait::unless_interrupted(neighbour::run(flags)).await?,
                 Benchmark::LargeStore(flags) => wait::unless_interrupted(large_store::run(flags)).await?,
+                Benchmark::Train(flags) => wait::unless_interrupted(train::run(flags)).await?,
             }
         })
     }

@@ -112,6 +112,8 @@ fn bad_input_is_named_before_a_cluster_starts() {
             ("costs --rows range,busy", 128, "--rows: unknown row \"busy\"; valid rows are range, "),
             ("costs --scale 2", 128, "--scale is \"2\"; use a number from 0.001 to 1"),
             ("costs --sizes huge", 1, "possible values: small, large"),
+            ("train --scale 0", 128, "--scale is \"0\"; use a number from 0.01 to 10"),
+            ("train --kvorum missing", 1, "set --kvorum to its path"),
             ("bulk --rounds 0", 1, "invalid value '0' for '--rounds"),
             ("bulk --mb 0", 128, "--mb is \"0\"; use a number from"),
             ("bulk --rows create,busy", 1, "possible values: create, maintenance, delay"),
@@ -171,6 +173,20 @@ fn every_row_of_the_costs_runs_on_both_servers() {
         assert!(page.contains("| row | request | size | ratio |\n"), "{page}");
         for row in rows {
             assert!(page.contains(&format!("\n| `{row}` | ")), "{row} is missing from {page}");
+        }
+        assert_eq!(files_in(ctx.dir()), [""; 0]);
+    });
+}
+
+#[test]
+fn every_phase_of_the_training_runs() {
+    server_test(3 * LIMIT, async |ctx| {
+        let mut command = command(program("kvorum-bench"), "train --scale 0.02", ctx.dir());
+        command.args(["--kvorum", program("kvorum"), "--kvorumctl", program("kvorumctl")]);
+        let (code, phases, log) = outcome(&mut command).await;
+        assert_eq!(code, Some(0), "{phases}{log}");
+        for phase in ["leases", "TLS, certificates", "a restore", "a restart and a failover"] {
+            assert!(phases.contains(&format!("\n{phase}: ")), "{phase} is missing from {phases}");
         }
         assert_eq!(files_in(ctx.dir()), [""; 0]);
     });

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures::future::try_join_all;
 use futures::{StreamExt, TryStreamExt, stream};
 use kvorum_client::{Client, WatchStream};
-use kvorum_proto::etcdserverpb as pb;
+use kvorum_proto::etcdserverpb::{self as pb, compare};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -144,6 +144,36 @@ pub(crate) fn operation(put: pb::PutRequest) -> pb::RequestOp {
 
 pub(crate) fn read_operation(range: pb::RangeRequest) -> pb::RequestOp {
     pb::RequestOp { request: Some(pb::request_op::Request::RequestRange(range)) }
+}
+
+pub(crate) fn delete_operation(key: Bytes) -> pb::RequestOp {
+    let delete = pb::DeleteRangeRequest { key, ..Default::default() };
+    pb::RequestOp { request: Some(pb::request_op::Request::RequestDeleteRange(delete)) }
+}
+
+/// Returns kube-apiserver's transaction, which writes if the key is still at `last_revision`, and otherwise reads it.
+pub(crate) fn guarded(key: Bytes, last_revision: i64, write: pb::RequestOp) -> pb::TxnRequest {
+    let unchanged = pb::Compare {
+        key: key.clone(),
+        target: compare::CompareTarget::Mod.into(),
+        target_union: Some(compare::TargetUnion::ModRevision(last_revision)),
+        ..Default::default()
+    };
+    pb::TxnRequest {
+        compare: vec![unchanged],
+        success: vec![write],
+        failure: vec![read_operation(pb::RangeRequest { key, ..Default::default() })],
+    }
+}
+
+/// Returns the number of keys under `prefix`, which ends in a slash.
+pub(crate) async fn count_keys(client: &Client, prefix: &str) -> Result<usize> {
+    let request = pb::RangeRequest { count_only: true, ..range_of(prefix) };
+    Ok(usize::try_from(client.range(&request).await?.count)?)
+}
+
+pub(crate) fn range_of(prefix: &str) -> pb::RangeRequest {
+    pb::RangeRequest { key: prefix.to_owned().into(), range_end: end_of(prefix), ..Default::default() }
 }
 
 pub(crate) fn revision(header: Option<pb::ResponseHeader>) -> Result<i64> {

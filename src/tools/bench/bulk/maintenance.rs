@@ -65,7 +65,7 @@ async fn bring_back(cluster: &mut Cluster, count: usize) -> Result<Figures> {
     let member = &cluster.members[follower];
     check_values(member, count, changed_pod).await?;
     ensure!(
-        has_received_snapshot(member).await?,
+        member.has_received_snapshot().await?,
         "{} caught up from the log instead of a snapshot",
         member.name
     );
@@ -85,13 +85,6 @@ async fn replace_follower(cluster: &mut Cluster, count: usize) -> Result<Figures
 
 fn changed_pod(pod: usize) -> Bytes {
     pods::pod(pod, LOADED_VERSION + u64::from(pod.is_multiple_of(CHANGE_STRIDE)))
-}
-
-async fn has_received_snapshot(member: &Member) -> Result<bool> {
-    let metrics = member.client.http_get("/metrics").await?.text();
-    Ok(metrics
-        .lines()
-        .any(|line| line.starts_with("etcd_network_snapshot_receive_success") && !line.ends_with(" 0")))
 }
 
 /// Fails unless the member has the keys of `count` Pods, each with its `value`.

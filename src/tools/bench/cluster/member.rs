@@ -1,18 +1,21 @@
 //! One server process, which can be killed and started again on the same data.
 
 use std::fs;
+use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Error, Result, anyhow};
 use kvorum_client::{Client, Names, Timeouts, Tls};
+use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 use super::cgroup::Cgroup;
 use super::network::Proxy;
 use super::{Addresses, Spec, temporary_directory};
 use crate::output::say;
+use crate::wait::{SHORT_TIMEOUT, until};
 
 /// Longer than the servers' own request timeout.
 const TIMEOUTS: Timeouts = Timeouts { dial: Duration::from_secs(2), call: Duration::from_secs(20) };
@@ -103,6 +106,22 @@ impl Member {
         Ok(())
     }
 
+    /// Sends SIGTERM and waits for the process to exit. Fails unless it was running and stops cleanly.
+    pub(crate) async fn stop(&mut self) -> Result<()> {
+        self.check_running()?;
+        let process = self.process.as_mut().context("the member has not started")?;
+        kill_process(Pid::from_child(process), Signal::TERM)?;
+        let status = until("a member to stop", SHORT_TIMEOUT, async || {
+            process.try_wait()?.context("it is still running")
+        })
+        .await?;
+        if !status.success() && status.signal() != Some(Signal::TERM.as_raw()) {
+            return Err(self.failure(&format!("did not stop cleanly ({status})")));
+        }
+        self.process = None;
+        Ok(())
+    }
+
     /// Sends SIGKILL and waits for the process to exit.
     pub(crate) fn kill(&mut self) {
         if let Some(process) = &mut self.process {
@@ -131,6 +150,13 @@ impl Member {
         }
         let status = self.process.as_mut().map(Child::try_wait).transpose()?.flatten();
         status.map_or(Ok(()), |status| Err(self.failure(&format!("exited ({status})"))))
+    }
+
+    pub(crate) async fn has_received_snapshot(&self) -> Result<bool> {
+        let metrics = self.client.http_get("/metrics").await?.text();
+        Ok(metrics
+            .lines()
+            .any(|line| line.starts_with("etcd_network_snapshot_receive_success") && !line.ends_with(" 0")))
     }
 
     pub(super) fn failure(&self, problem: &str) -> Error {

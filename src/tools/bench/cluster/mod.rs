@@ -10,7 +10,7 @@ use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use kvorum_client::{Client, Names, Timeouts, Tls};
+use kvorum_client::{Client, Names, Timeouts, Tls, User};
 use tempfile::TempDir;
 
 use crate::output::say;
@@ -19,7 +19,7 @@ pub(crate) use cgroup::{Cgroup, MemoryLimit};
 pub(crate) use member::Member;
 pub(crate) use network::Network;
 use network::Proxy;
-pub(crate) use security::{enable_auth, write_certificates};
+pub(crate) use security::{COMMON_NAME, as_root, enable_auth, write_certificates};
 
 /// What all members of a cluster have in common.
 #[derive(Clone, Default)]
@@ -52,6 +52,8 @@ pub(crate) struct Cluster {
     pub client: Client,
     pub members: Vec<Member>,
     pub spec: Spec,
+    /// The user of `client`, once a secure cluster has started.
+    pub user: Option<User>,
     tls: Tls,
     /// Includes the members that have left, so that no name is used twice.
     members_created: usize,
@@ -85,7 +87,8 @@ impl Cluster {
         let timeouts = Timeouts { call: Duration::from_secs(10), ..Timeouts::default() };
         let endpoints = addresses.iter().map(|addresses| &addresses.endpoint);
         let client = Client::connect_with(tls.clone(), Names::default(), endpoints, timeouts)?.patient(true);
-        let mut cluster = Cluster { client, members: Vec::new(), spec, tls, members_created: 0, directory };
+        let mut cluster =
+            Cluster { client, members: Vec::new(), spec, user: None, tls, members_created: 0, directory };
         for addresses in addresses {
             cluster.create_member(addresses)?;
         }
@@ -99,7 +102,16 @@ impl Cluster {
         self.wait_until_healthy().await?;
         if self.spec.is_secure {
             let user = enable_auth(&self.client).await?;
-            self.client = self.client.clone().as_user(user);
+            self.client = self.client.clone().as_user(user.clone());
+            self.user = Some(user);
+        }
+        Ok(())
+    }
+
+    /// Stops the members in turn with SIGTERM.
+    pub(crate) async fn stop(&mut self) -> Result<()> {
+        for member in &mut self.members {
+            member.stop().await?;
         }
         Ok(())
     }

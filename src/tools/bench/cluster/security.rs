@@ -7,6 +7,9 @@ use kvorum_client::{Client, Error, Identity, Tls, User};
 use kvorum_proto::{authpb, etcdserverpb as pb};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 
+/// The name in the certificate, which the servers take for the user of a client without a token.
+pub(crate) const COMMON_NAME: &str = "member";
+
 /// The files that [`write_certificates`] creates, by server flag.
 const FILES: [(&str, &str); 3] =
     [("trusted-ca-file", "ca.pem"), ("cert-file", "cert.pem"), ("key-file", "key.pem")];
@@ -26,7 +29,7 @@ fn generate() -> Result<[String; 3], rcgen::Error> {
     authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let authority = CertifiedIssuer::self_signed(authority, KeyPair::generate()?)?;
     let mut leaf = CertificateParams::new(["127.0.0.1".to_owned()])?;
-    leaf.distinguished_name.push(DnType::CommonName, "member");
+    leaf.distinguished_name.push(DnType::CommonName, COMMON_NAME);
     let key = KeyPair::generate()?;
     Ok([authority.pem(), leaf.signed_by(&key, &authority)?.pem(), key.serialize_pem()])
 }
@@ -56,4 +59,9 @@ pub(crate) async fn enable_auth(client: &Client) -> Result<User, Error> {
     client.call(&pb::AuthRoleGrantPermissionRequest { name: user.name.clone(), perm }).await?;
     client.call(&pb::AuthEnableRequest {}).await?;
     Ok(user)
+}
+
+/// Returns the credentials of root, who has the password of the `user` from [`enable_auth`].
+pub(crate) fn as_root(user: &User) -> User {
+    User { name: "root".to_owned(), password: user.password.clone() }
 }

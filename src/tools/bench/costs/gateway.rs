@@ -1,20 +1,14 @@
 //! Rows that call the JSON gateway over HTTP/1.1.
 
-use anyhow::{Context, Result, bail};
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
-use bytes::Bytes;
-use http::Request;
-use http_body_util::{BodyExt, Full};
+use anyhow::{Context, Result};
+use http_body_util::BodyExt;
 use hyper::body::Incoming;
-use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::TokioExecutor;
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
 
 use super::keys::{all_keys, check_count};
 use super::turn::{Cost, Turn};
+use crate::gateway::{Gateway, encode};
 use crate::pods::{self, Values};
 
 const CLIENTS: usize = 10;
@@ -22,15 +16,15 @@ const KEYS: usize = 100;
 
 pub(super) async fn get(turn: &Turn) -> Result<Cost> {
     turn.fill(KEYS, |key, version| pods::noise(key, version, turn.size), 0).await?;
-    let gateway = Gateway::of(turn);
+    let gateway = Gateway::of(turn.member());
     turn.repeat(&[(); CLIENTS], async |(), number: usize| {
-        gateway.range(json!({"key": encode(&pods::key(number % KEYS))}), 1).await
+        read(&gateway, json!({"key": encode(&pods::key(number % KEYS))}), 1).await
     })
     .await
 }
 
 pub(super) async fn put(turn: &Turn) -> Result<Cost> {
-    let gateway = Gateway::of(turn);
+    let gateway = Gateway::of(turn.member());
     turn.repeat(&[(); CLIENTS], async |(), number: usize| {
         let value = pods::noise(number, 0, turn.size);
         let request = json!({"key": encode(&pods::key(number % KEYS)), "value": encode(&value)});
@@ -41,13 +35,13 @@ pub(super) async fn put(turn: &Turn) -> Result<Cost> {
 
 pub(super) async fn range(turn: &Turn, values: Values) -> Result<Cost> {
     turn.fill(turn.size, values, 0).await?;
-    let gateway = Gateway::of(turn);
-    turn.repeat(&[()], async |(), _: usize| gateway.range(whole_range(), turn.size).await).await
+    let gateway = Gateway::of(turn.member());
+    turn.repeat(&[()], async |(), _: usize| read(&gateway, whole_range(), turn.size).await).await
 }
 
 /// A request is one gRPC put and its delivery to every watcher, each of which has its own connection.
 pub(super) async fn watch(turn: &Turn) -> Result<Cost> {
-    let gateway = Gateway::of(turn);
+    let gateway = Gateway::of(turn.member());
     let mut watches = Vec::new();
     for _ in 0..turn.size {
         let mut watch = gateway.send("watch", json!({"create_request": whole_range()})).await?;
@@ -81,41 +75,7 @@ fn whole_range() -> Value {
     json!({"key": encode(&range.key), "range_end": encode(&range.range_end)})
 }
 
-fn encode(bytes: &[u8]) -> String {
-    BASE64_STANDARD.encode(bytes)
-}
-
-/// Opens a connection for each concurrent call, and keeps it.
-struct Gateway {
-    http: Client<HttpConnector, Full<Bytes>>,
-    endpoint: String,
-}
-
-impl Gateway {
-    fn of(turn: &Turn) -> Gateway {
-        let mut connector = HttpConnector::new();
-        connector.set_nodelay(true);
-        let http = Client::builder(TokioExecutor::new()).build(connector);
-        Gateway { http, endpoint: turn.member().endpoint.clone() }
-    }
-
-    async fn range(&self, request: Value, expected_keys: usize) -> Result<()> {
-        let response = self.call("kv/range", request).await?;
-        check_count(response["kvs"].as_array().map_or(0, Vec::len), expected_keys)
-    }
-
-    async fn call(&self, path: &str, request: Value) -> Result<Value> {
-        Ok(serde_json::from_slice(&self.send(path, request).await?.collect().await?.to_bytes())?)
-    }
-
-    async fn send(&self, path: &str, request: Value) -> Result<Incoming> {
-        let request =
-            Request::post(format!("{}/v3/{path}", self.endpoint)).body(request.to_string().into())?;
-        let (head, body) = self.http.request(request).await?.into_parts();
-        if !head.status.is_success() {
-            let text = body.collect().await?.to_bytes();
-            bail!("/v3/{path} returned {}: {}", head.status, String::from_utf8_lossy(&text));
-        }
-        Ok(body)
-    }
+async fn read(gateway: &Gateway, request: Value, expected_keys: usize) -> Result<()> {
+    let response = gateway.call("kv/range", request).await?;
+    check_count(response["kvs"].as_array().map_or(0, Vec::len), expected_keys)
 }

@@ -6,7 +6,7 @@ use kvorum_proto::etcdserverpb::{self as pb, compare};
 
 use super::turn::{Cost, Turn};
 use crate::pods;
-use crate::traffic::{end_of, operation, put};
+use crate::traffic::{operation, put, range_of};
 
 const TXN_CLIENTS: usize = 4;
 /// After this many transactions, the compared or the updated keys repeat.
@@ -14,7 +14,7 @@ const COMPARE_CYCLE: usize = 100;
 const UPDATE_CYCLE: usize = 10;
 
 pub(super) fn all_keys() -> pb::RangeRequest {
-    pb::RangeRequest { key: pods::PREFIX.into(), range_end: end_of(pods::PREFIX), ..Default::default() }
+    range_of(pods::PREFIX)
 }
 
 pub(super) fn check_count(found: usize, expected: usize) -> Result<()> {

@@ -7,7 +7,7 @@ use futures::future::LocalBoxFuture;
 
 use super::turn::{Cost, Turn};
 use super::{commands, gateway, keys, logins, maintenance, objects};
-use crate::pods;
+use crate::{pods, resources};
 
 type Measure = for<'a> fn(&'a mut Turn) -> LocalBoxFuture<'a, Result<Cost>>;
 
@@ -39,19 +39,19 @@ pub(super) const ROWS: &[Row] = &[
         Box::pin(keys::update_pods(turn))
     }),
     row("json-create", "create a JSON resource", Unit::Bytes, [50_000, 1_000_000], |turn| {
-        Box::pin(objects::create(turn, objects::json))
+        Box::pin(objects::create(turn, resources::json))
     }),
     row("json-update", "update a JSON resource", Unit::Bytes, [50_000, 1_000_000], |turn| {
-        Box::pin(objects::update(turn, objects::json))
+        Box::pin(objects::update(turn, resources::json))
     }),
     row("json-get", "get a JSON resource", Unit::Bytes, [50_000, 1_000_000], |turn| {
-        Box::pin(objects::get(turn, objects::json))
+        Box::pin(objects::get(turn, resources::json))
     }),
     row("helm-create", "create a Helm Secret", Unit::Bytes, [100_000, 500_000], |turn| {
-        Box::pin(objects::create(turn, objects::helm))
+        Box::pin(objects::create(turn, resources::helm))
     }),
     row("helm-update", "update a Helm Secret", Unit::Bytes, [100_000, 500_000], |turn| {
-        Box::pin(objects::update(turn, objects::helm))
+        Box::pin(objects::update(turn, resources::helm))
     }),
     row("hash", "Hash of 256 B values", Unit::Keys, [10_000, 100_000], |turn| {
         Box::pin(maintenance::hash(turn))

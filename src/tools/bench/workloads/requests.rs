@@ -17,7 +17,7 @@ use crate::figures::Figures;
 use crate::output::say;
 use crate::pods;
 use crate::traffic::{
-    connect, end_of, fill, operation, put, read_operation, receive, receive_created, saturate, watch_prefix,
+    connect, end_of, fill, guarded, operation, put, receive, receive_created, saturate, watch_prefix,
 };
 use crate::usage::Meter;
 
@@ -75,17 +75,7 @@ pub(super) async fn conflict(cluster: &Cluster, duration: Duration) -> Result<Fi
     write_pods(cluster).await?;
     repeat(cluster, 30, duration, async |client: Client, number: usize| {
         let key = pods::key(number % PODS);
-        let stale = pb::Compare {
-            key: key.clone(),
-            target: compare::CompareTarget::Mod.into(),
-            target_union: Some(compare::TargetUnion::ModRevision(1)),
-            ..Default::default()
-        };
-        let txn = pb::TxnRequest {
-            compare: vec![stale],
-            success: vec![operation(put(key.clone(), pods::pod(number % PODS, 2)))],
-            failure: vec![read_operation(pb::RangeRequest { key, ..Default::default() })],
-        };
+        let txn = guarded(key.clone(), 1, operation(put(key, pods::pod(number % PODS, 2))));
         ensure!(!client.txn(&txn).await?.succeeded, "a stale update succeeded");
         Ok(())
     })
