@@ -17,6 +17,8 @@
 #   install.sh fleet        the Kubernetes programs (needs root if curl, ip or openssl is missing)
 #   install.sh convert      etcd 3.5, 3.6 and 3.7
 #   install.sh packages     helm, cargo-deb and rpmbuild (needs root if rpmbuild or jq is missing)
+#   install.sh llvm-profdata   the llvm-profdata of rustc's LLVM, for the profiled server (needs micromamba or rustup)
+#   install.sh glibc        Debian 13's static glibc for x86-64, for the published programs (needs apt)
 #   install.sh push         helm and skopeo (needs root if skopeo or jq is missing)
 #   install.sh publish      the same, and cosign
 #   install.sh dist         all three of the above, docker-registry, socat, gdb and perf (needs root if a Debian package is missing)
@@ -63,7 +65,7 @@ main() {
   local wanted=${1:-all}
   case $wanted in
     etcd | kube | all | stores | helm | lint | faults | conformance | examples | clients | patroni) ;;
-    benchmark | perf | cert-manager | prometheus | go | kvorum-0.7 | kvorum-0.7-optimized | publish) ;;
+    benchmark | perf | cert-manager | prometheus | go | kvorum-0.7 | kvorum-0.7-optimized | publish | llvm-profdata | glibc) ;;
     test | test-slow | nextest | mdbook | browser | age | flux | gitops | policies | deny | old-helms | power-cuts | counts) ;;
     availability | kube-clients | switch | fleet | push | dist | convert | packages | qemu | kubeadm | dockerfile | envtest | minio) ;;
     *) fail "unknown tool set '$wanted': the sets are listed at the top of $0" ;;
@@ -124,6 +126,7 @@ main() {
       need_programs valgrind gdb git pgrep:procps
       /usr/bin/python3 -c "import grpc" 2>/dev/null || apt_install python3-grpcio
       ;;
+    llvm-profdata | glibc) install_parts "$wanted" ;;
     kubeadm) install_parts kubeadm ;;
     minio) install_parts minio ;;
     flux) install_parts flux ;;
