@@ -4,7 +4,8 @@
 #   docker build --target etcd -t etcd:3.7.5-kvorum.0.8.0 .
 # `make images` builds the same without one.
 
-FROM rust:1.95-bookworm AS build
+# The glibc of older Debian releases copies slowly on AMD Zen 3 and 4.
+FROM rust:1.95-trixie AS build
 WORKDIR /src
 COPY . .
 # .cargo/config.toml makes the programs static.

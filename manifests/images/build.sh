@@ -26,7 +26,7 @@ main() {
 
   "$here/layout.sh" server "$binaries" "$work/server"
   archive "kvorum:$tag" "$work/server" "$folder/kvorum.tar" "$architecture" <<END
-{"User": "$image_user:$image_user", "WorkingDir": "/var/lib/kvorum", "Env": ["PATH=/usr/local/bin"],
+{"User": "$image_user:$image_user", "WorkingDir": "/var/lib/kvorum", "Env": ["PATH=/usr/local/bin"$(tunables "$binaries/kvorum")],
  "Cmd": ["/usr/local/bin/kvorum"],
  "ExposedPorts": {"2379/tcp": {}, "2380/tcp": {}, "2381/tcp": {}},
  "Labels": $(labels "Kvorum server and ctl" "$version")}
@@ -36,7 +36,7 @@ END
   archive "etcd:$etcd_version-kvorum.$tag" "$work/server" "$folder/etcd.tar" "$architecture" <<END
 {"User": "0", "WorkingDir": "/var/lib/etcd/",
  "Env": ["PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
-  "SSL_CERT_FILE=/etc/ssl/certs/ca-certificates.crt"],
+  "SSL_CERT_FILE=/etc/ssl/certs/ca-certificates.crt"$(tunables "$binaries/kvorum")],
  "Cmd": ["/usr/local/bin/etcd"],
  "ExposedPorts": {"2379/tcp": {}, "2380/tcp": {}},
  "Labels": $(labels "Kvorum in place of etcd" "$version")}
@@ -44,7 +44,7 @@ END
 
   "$here/layout.sh" operator "$binaries" "$work/operator"
   archive "kvorum-operator:$tag" "$work/operator" "$folder/kvorum-operator.tar" "$architecture" <<END
-{"User": "$image_user:$image_user", "WorkingDir": "/", "Env": ["PATH=/usr/local/bin"],
+{"User": "$image_user:$image_user", "WorkingDir": "/", "Env": ["PATH=/usr/local/bin"$(tunables "$binaries/kvorum-operator")],
  "Entrypoint": ["/usr/local/bin/kvorum-operator"], "Cmd": ["run"],
  "ExposedPorts": {"8080/tcp": {}},
  "Labels": $(labels "Kvorum operator" "$version")}
@@ -58,6 +58,11 @@ build() {
   host=$(rustc -vV | sed -n 's/^host: //p')
   (cd "$root" && cargo build --release --locked --bins --target "$host" >&2)
   echo "${CARGO_TARGET_DIR:-$root/target}/$host/release"
+}
+
+# tunables PROGRAM: prints a further entry of Env if the program's glibc must be kept from `rep movsb`.
+tunables() {
+  if may_copy_slowly "$1"; then echo ', "GLIBC_TUNABLES=glibc.cpu.x86_rep_movsb_threshold=0xffffffff"'; fi
 }
 
 labels() {

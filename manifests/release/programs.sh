@@ -34,6 +34,13 @@ architecture_of() {
   esac
 }
 
+# may_copy_slowly PROGRAM: succeeds if it is for x86-64, and has a glibc before 2.40. That can copy with `rep movsb`,
+# which is slow on AMD Zen 3 and 4 (glibc's bug 30994). A static program has no version of glibc, but it has the names
+# of its tunables, and 2.40 added this one.
+may_copy_slowly() {
+  [[ $(machine_of "$1") == x86_64 ]] && ! grep -qF glibc.cpu.x86_memset_non_temporal_threshold "$1"
+}
+
 # install_program MACHINE PROGRAM DIRECTORY: writes a copy that has function names, but no other debug information.
 # A program that needs a loader would fail only on another machine or in a Pod.
 install_program() {

@@ -62,6 +62,7 @@ compare_images() {
   for target in kvorum kvorum-operator; do
     read_image "$target.tar" '.Layers[]' | tar --extract --directory programs
   done
+  ! may_copy_slowly programs/usr/local/bin/kvorum || fail "the glibc of $base copies slowly on AMD Zen 3 and 4"
   KVORUM_BINARIES=$work/programs/usr/local/bin "$root/manifests/images/build.sh" expected >/dev/null
   for target in "${targets[@]}"; do
     describe_image "expected/$target.tar" >from-make

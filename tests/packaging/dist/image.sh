@@ -53,6 +53,11 @@ prints "1777 1777 755 755" eval 'stat --format %a layer/{tmp,var/tmp,var/etcd,va
 prints root:x:0:0 cat layer/etc/passwd
 [[ -s layer$(setting '.Env[] | select(startswith("SSL_CERT_FILE=")) | ltrimstr("SSL_CERT_FILE=")') ]] ||
   fail "SSL_CERT_FILE names no file"
+if may_copy_slowly layer/usr/local/bin/kvorum; then
+  prints GLIBC_TUNABLES=glibc.cpu.x86_rep_movsb_threshold= setting '.Env[]'
+elif [[ $(setting '.Env[]') == *GLIBC_TUNABLES* ]]; then
+  fail "the image sets GLIBC_TUNABLES, which its server does not need"
+fi
 prints "etcdctl version: $etcd_version" layer/usr/local/bin/etcdctl version
 prints "etcdutl version: $etcd_version" layer/usr/local/bin/etcdutl version
 mount -t tmpfs volumes volumes
