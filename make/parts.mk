@@ -67,7 +67,7 @@ endif
 
 .PHONY: test-long part-table unpack-release long-gitops long-conformance long-switch $(addprefix long-,$(PARTS))
 
-RUST          := Cargo.toml Cargo.lock .cargo rust-toolchain.toml
+RUST          := Cargo.toml Cargo.lock .cargo build.rs rust-toolchain.toml
 DRIVERS       := tests/kit tests/tools .config
 ON_HOSTS      := @programs src $(RUST) $(DRIVERS)
 ON_KUBERNETES := @kube $(ON_HOSTS) charts crds manifests tests/kube
@@ -90,6 +90,7 @@ long-dist: tools
 	tests/packaging/dist/registry.sh $(BIN)
 	$(build-test-images)
 	tests/packaging/dist/image.sh $(TEST_IMAGES)/etcd.tar
+	tests/packaging/dist/profiled.sh
 	tests/packaging/dist/cargo-install.sh
 
 inputs-install := $(INSTALLS)

@@ -6,6 +6,9 @@ LOGS ?= $(CARGO_TARGET_DIR)/release-check
 checked = $(DIST) $(LOGS)/$(1) $(if $(filter lto,$(1)),tests/long,$(LOGS)/$(1))/results.txt
 CHECKED = $(call checked,$(profile))
 
+profiled-server: ## build the published server, and train its profile first if its sources have changed
+	$(if $(HOST),manifests/release/profiled.sh)
+
 release-candidate: ## name HEAD or COMMIT as the release candidate, which voids all earlier passes
 	@tests/long/check.sh candidate $(CHECKED) "$${COMMIT:-HEAD}"
 
@@ -42,4 +45,4 @@ publish: ## publish and sign the checked release files; TAG=vVERSION, and REPOSI
 	tests/tools/install.sh publish
 	manifests/release/publish.sh "$$REGISTRY" $(call checked,$(or $(filter release,$(PROFILE)),lto))
 
-.PHONY: release-candidate release-check release-status release-void release-build release-part release-matrix release-collect publish
+.PHONY: profiled-server release-candidate release-check release-status release-void release-build release-part release-matrix release-collect publish

@@ -27,8 +27,12 @@ BIN      = $(abspath $(CARGO_TARGET_DIR))/$(HOST)/$(patsubst dev,debug,$(profile
 # There are no examples. The flag makes Cargo resolve features as for `cargo test`, so the two share one build.
 PROGRAMS = $(call build-with,cargo build --target,$(HOST),$(if $(filter dev,$(profile)),--examples))
 # $(call build-with,COMMAND,TARGET,FLAGS) leaves all programs in the directory of the profile.
-build-with = $(1) $(2) --profile $(base-profile) $(PACKAGES) --bins $(3)$(if $(filter lto,$(profile)),; $(add-lto-server))
-add-lto-server = $(1) $(2) --profile lto --no-default-features --features server --bin kvorum; \
+build-with = $(with-glibc)$(1) $(2) --profile $(base-profile) $(PACKAGES) --bins $(3)$(if $(filter lto,$(profile)),; $(add-lto-server))
+# The published and the benchmarked programs get Debian 13's glibc. The others need no download, and get this machine's.
+with-glibc = $(if $(filter dist,$@)$(filter lto,$(profile)),manifests/release/glibc.sh $(2) )
+# The training runs the server, so a cross-built one has no profile.
+plain-lto-server = $(with-glibc)$(1) $(2) --profile lto --no-default-features --features server --bin kvorum
+add-lto-server = $(if $(filter $(HOST),$(2)),manifests/release/profiled.sh,$(plain-lto-server)); \
   cp -pf $(call bin-of,$(2))/../release/{kvorumctl,kvorum-operator,kubectl-kvorum$(if $(PACKAGES),$(comma)kvorum-bench)} $(call bin-of,$(2))
 # Only the facade differs from the build of `make test`, because the features of dependencies stay the same.
 DEMO_BINS = --no-default-features --features server,operator,ctl --bin kvorum --bin kvorum-operator --bin kvorumctl

@@ -27,6 +27,12 @@ for archive in "kvorum-$version"-linux-*.tar.gz; do
     machine=$(machine_of "$program")
     prints "$architecture" architecture_of "$machine"
   done
+  # Other files have the programs of the calling test, with this machine's glibc.
+  if [[ -n ${KVORUM_RELEASE_FILES:-} ]]; then
+    for program in "$name"/bin/*; do
+      ! may_copy_slowly "$program" || fail "$program has an old glibc: run 'tests/tools/install.sh glibc', and build again"
+    done
+  fi
   prints "$(sha256sum <"$archive" | cut -d ' ' -f 1)" grep -A 1 "/$archive\$" kvorum.yaml
   prints "$architecture" dpkg-deb --field "kvorum_$version-1_$architecture.deb" Architecture
   prints "$machine" rpm --query --package --queryformat '%{ARCH}' "kvorum-$version-1.$machine.rpm"
