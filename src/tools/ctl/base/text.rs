@@ -3,9 +3,31 @@
 //! Scripts compare what etcdctl prints byte for byte, and its texts are those of Go's standard library.
 
 use std::fmt::Write;
+use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
 
 use kvorum_core::duration::GoDuration;
 use kvorum_core::number;
+
+const HEX_DIGITS: &[u8; 16] = b"0123456789abcdef";
+const ESCAPE_BYTES_MAX: usize = 4;
+/// The most bytes that [`escape_run`] reads at once.
+const RUN_BYTES: usize = 256;
+
+/// The text of each byte that is not part of a longer character, padded, and the length of that text.
+static ESCAPES: [([u8; ESCAPE_BYTES_MAX], u8); 256] = {
+    let mut escapes = [([0; ESCAPE_BYTES_MAX], 0); 256];
+    let mut index = 0;
+    while index < escapes.len() {
+        escapes[index] = match index as u8 {
+            byte @ (b'"' | b'\\') => ([b'\\', byte, 0, 0], 2),
+            7..=13 => ([b'\\', b"abtnvfr"[index - 7], 0, 0], 2),
+            byte @ b' '..=b'~' => ([byte, 0, 0, 0], 1),
+            _ => ([b'\\', b'x', HEX_DIGITS[index >> 4], HEX_DIGITS[index & 15]], 4),
+        };
+        index += 1;
+    }
+    escapes
+};
 
 pub(crate) fn lossy(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
@@ -19,27 +41,61 @@ pub(crate) fn quote(bytes: &[u8]) -> String {
 }
 
 /// Appends what [`quote`] returns.
-pub(crate) fn push_quoted(out: &mut String, bytes: &[u8]) {
+pub(crate) fn push_quoted(out: &mut String, mut bytes: &[u8]) {
     out.push('"');
-    for chunk in bytes.utf8_chunks() {
-        let mut rest = chunk.valid();
-        // Copies each run of plain ASCII at once.
-        while let Some(end) =
-            rest.bytes().position(|byte| !matches!(byte, b' '..=b'~') || matches!(byte, b'"' | b'\\'))
-        {
-            out.push_str(&rest[..end]);
-            let mut chars = rest[end..].chars();
-            quote_char(out, chars.next().expect("a character starts at that byte"));
-            rest = chars.as_str();
-        }
-        out.push_str(rest);
-        chunk.invalid().iter().for_each(|byte| push_hex_escape(out, *byte));
+    let mut buffer = [0; RUN_BYTES * ESCAPE_BYTES_MAX];
+    while !bytes.is_empty() {
+        let (read, escaped) = escape_run(bytes, &mut buffer);
+        out.push_str(escaped);
+        bytes = &bytes[read..];
+        bytes = &bytes[push_first(out, bytes)..];
     }
     out.push('"');
 }
 
+/// Escapes the first bytes by table, up to one that may begin a longer character. It always leaves the last byte.
+/// Returns the number of bytes read, and their text.
+///
+/// The loop does not branch on the kind of a byte, because in binary data the processor cannot predict that.
+fn escape_run<'a>(bytes: &[u8], buffer: &'a mut [u8; RUN_BYTES * ESCAPE_BYTES_MAX]) -> (usize, &'a str) {
+    let end = RUN_BYTES.min(bytes.len().saturating_sub(1));
+    let mut read = 0;
+    let mut written = 0;
+    while read < end {
+        let byte = bytes[read];
+        // A longer character begins with the bits 11xxxxxx 10xxxxxx.
+        if ((u16::from(byte) << 8) | u16::from(bytes[read + 1])) & 0xc0c0 == 0xc080 {
+            break;
+        }
+        let (text, length) = ESCAPES[usize::from(byte)];
+        buffer[written] = text[0];
+        buffer[written + 1] = text[1];
+        buffer[written + 2] = text[2];
+        buffer[written + 3] = text[3];
+        written += usize::from(length);
+        read += 1;
+    }
+    (read, str::from_utf8(&buffer[..written]).expect("the escapes are ASCII"))
+}
+
+/// Appends the first character, or else the first byte. Returns its length.
+fn push_first(out: &mut String, bytes: &[u8]) -> usize {
+    // Only the first character is decoded.
+    let length = (bytes[0].leading_ones() as usize).clamp(1, bytes.len());
+    match str::from_utf8(&bytes[..length]).ok().and_then(|text| text.chars().next()) {
+        Some(char) => {
+            quote_char(out, char);
+            length
+        }
+        None => {
+            push_hex_escape(out, bytes[0]);
+            1
+        }
+    }
+}
+
 fn push_hex_escape(out: &mut String, byte: u8) {
-    let digit = |nibble: u8| char::from(b"0123456789abcdef"[usize::from(nibble)]);
+    let digit = |nibble: u8| char::from(HEX_DIGITS[usize::from(nibble)]);
     out.extend(['\\', 'x', digit(byte >> 4), digit(byte & 15)]);
 }
 
@@ -67,9 +123,24 @@ pub(crate) fn quote_char(out: &mut String, char: char) {
 
 /// Letters, marks, numbers, punctuation, symbols and the ASCII space.
 pub(crate) fn is_printable(char: char) -> bool {
+    const UNKNOWN: u8 = 0;
+    const PRINTABLE: u8 = 1;
+    const UNPRINTABLE: u8 = 2;
+    /// The answers so far for the Basic Multilingual Plane, because the standard library searches its tables linearly.
+    static KNOWN: [AtomicU8; 0x10000] = [const { AtomicU8::new(UNKNOWN) }; 0x10000];
+
     if char.is_ascii() {
         return matches!(char, ' '..='~');
     }
+    let Some(known) = KNOWN.get(char as usize) else { return look_up_printable(char) };
+    if known.load(Relaxed) == UNKNOWN {
+        known.store(if look_up_printable(char) { PRINTABLE } else { UNPRINTABLE }, Relaxed);
+    }
+    known.load(Relaxed) == PRINTABLE
+}
+
+/// Like [`is_printable`], for a character that is not ASCII.
+fn look_up_printable(char: char) -> bool {
     // The standard library escapes marks only at the start of a string, so one letter goes before.
     let mut buffer = [b'x'; 5];
     let length = 1 + char.encode_utf8(&mut buffer[1..]).len();
@@ -199,7 +270,46 @@ pub(crate) fn shell_word(bytes: &[u8]) -> String {
 
 #[cfg(test)]
 mod tests {
+    use rand::rngs::SmallRng;
+    use rand::{Rng, SeedableRng};
+
     use super::*;
+
+    fn quote_each_character(bytes: &[u8]) -> String {
+        let mut out = String::from('"');
+        for chunk in bytes.utf8_chunks() {
+            for char in chunk.valid().chars() {
+                assert!(char.is_ascii() || is_printable(char) == look_up_printable(char), "{char:?}");
+                quote_char(&mut out, char);
+            }
+            out += &hex_escaped(chunk.invalid());
+        }
+        out + "\""
+    }
+
+    #[test]
+    fn quoting_by_table_equals_quoting_each_character() {
+        for seed in 0..500 {
+            let mut random = SmallRng::seed_from_u64(seed);
+            let mut bytes: Vec<u8> = Vec::new();
+            for _ in 0..random.random_range(0..12_usize) {
+                let length = random.random_range(0..2 * RUN_BYTES);
+                match random.random_range(0..4_u8) {
+                    0 => bytes.extend((0..length).map(|_| random.random::<u8>())),
+                    1 => bytes.extend((0..length).map(|_| random.random_range(0..0x80_u8))),
+                    2 => bytes.resize(bytes.len() + length, random.random::<u8>()),
+                    // A character of any length, which may be cut short.
+                    _ => {
+                        let bits = random.random_range(8..22_u32);
+                        let char = char::from_u32(random.random_range(0..1_u32 << bits)).unwrap_or('é');
+                        let kept = random.random_range(1..8_usize).min(char.len_utf8());
+                        bytes.extend_from_slice(&char.to_string().as_bytes()[..kept]);
+                    }
+                }
+            }
+            assert_eq!(quote(&bytes), quote_each_character(&bytes), "seed {seed}");
+        }
+    }
 
     #[test]
     fn quoting_follows_go() {
