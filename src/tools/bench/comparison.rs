@@ -9,6 +9,8 @@ use crate::program::server_version;
 pub(crate) enum Server {
     Kvorum,
     Etcd,
+    /// Kvorum without link-time and profile-guided optimization.
+    Plain,
     /// An earlier release of Kvorum.
     Earlier,
 }
@@ -19,6 +21,7 @@ impl Server {
         match self {
             Server::Kvorum => "kvorum",
             Server::Etcd => "etcd",
+            Server::Plain => "plain",
             Server::Earlier => "earlier",
         }
     }
@@ -32,6 +35,9 @@ pub(crate) struct Comparison {
     /// The kvorum binary
     #[arg(long, value_name = "PATH", default_value = "kvorum")]
     kvorum: String,
+    /// The kvorum binary as `make images` builds it, for a column with its own ratio to etcd
+    #[arg(long, value_name = "PATH", conflicts_with = "kvorum_only")]
+    plain: Option<String>,
     /// The kvorum binary of an earlier release, for a third column
     #[arg(long, value_name = "PATH")]
     pub earlier: Option<String>,
@@ -48,14 +54,20 @@ impl Comparison {
     pub(crate) fn servers(&self) -> Vec<Server> {
         let mut servers = vec![Server::Kvorum];
         servers.extend((!self.kvorum_only).then_some(Server::Etcd));
+        servers.extend(self.plain.is_some().then_some(Server::Plain));
         servers.extend(self.earlier.is_some().then_some(Server::Earlier));
         servers
+    }
+
+    pub(crate) fn names(&self) -> Vec<&'static str> {
+        self.servers().into_iter().map(Server::name).collect()
     }
 
     pub(crate) fn binary(&self, server: Server) -> &str {
         match server {
             Server::Kvorum => &self.kvorum,
             Server::Etcd => &self.etcd,
+            Server::Plain => self.plain.as_deref().unwrap_or_default(),
             Server::Earlier => self.earlier.as_deref().unwrap_or_default(),
         }
     }
@@ -64,14 +76,15 @@ impl Comparison {
     pub(crate) fn versions(&self) -> Result<String> {
         let mut versions = Vec::new();
         for server in self.servers() {
-            versions.push(server_version(&format!("--{}", server.name()), self.binary(server))?);
+            let version = server_version(&format!("--{}", server.name()), self.binary(server))?;
+            let note = if server == Server::Plain { " as `make images` builds it (*plain*)" } else { "" };
+            versions.push(version + note);
         }
         Ok(versions.join(", ").replace(" Version:", ""))
     }
 
     pub(crate) fn header(&self) -> String {
-        let names: Vec<_> = self.servers().into_iter().map(Server::name).collect();
-        let header = figures::header(&names);
+        let header = figures::header(&self.names());
         match self.rounds {
             1 => header,
             rounds => format!("Each figure is the median of {rounds} rounds, with their range.\n\n{header}"),
@@ -100,6 +113,6 @@ impl Comparison {
             let figures = measure(server).await.with_context(|| format!("{title:?} on {}", server.name()))?;
             columns[column].extend(figures);
         }
-        Ok(figures::compare(title, &columns))
+        Ok(figures::compare(title, &self.names(), &columns))
     }
 }

@@ -7,7 +7,7 @@ use std::fmt::Write;
 /// A metric occurs once for each round.
 pub(crate) type Figures = Vec<(&'static str, f64)>;
 
-/// Returns the head of the table. Each server after the first also gets a column for the first one's ratio to it.
+/// Returns the head of the table. Each server after the first also gets a column for a ratio.
 pub(crate) fn header(servers: &[&'static str]) -> String {
     let names = column_names(servers);
     format!("| workload | metric | {} |\n|---|---|{}\n", names.join(" | "), "--:|".repeat(names.len()))
@@ -16,21 +16,33 @@ pub(crate) fn header(servers: &[&'static str]) -> String {
 pub(crate) fn column_names(servers: &[&'static str]) -> Vec<&'static str> {
     let mut names = vec![servers[0]];
     for &server in &servers[1..] {
-        names.extend([server, if server == "etcd" { "ratio" } else { "ratio to earlier" }]);
+        let ratio = match server {
+            "etcd" => "ratio",
+            "plain" => "ratio of plain",
+            _ => "ratio to earlier",
+        };
+        names.extend([server, ratio]);
     }
     names
 }
 
+/// Returns which server is divided by which, for the ratio that follows the server at `index`. It is the first server's
+/// ratio to that one. Only the plain build is divided by etcd, which then is the second server.
+pub(crate) fn ratio_terms(servers: &[&str], index: usize) -> [usize; 2] {
+    if servers[index] == "plain" { [index, 1] } else { [0, index] }
+}
+
 /// Returns one line for each metric of the first server.
-pub(crate) fn compare(mut title: &str, servers: &[Figures]) -> String {
+pub(crate) fn compare(mut title: &str, names: &[&str], servers: &[Figures]) -> String {
     let mut lines = String::new();
     let mut seen = HashSet::new();
     for &(metric, _) in servers[0].iter().filter(|figure| seen.insert(figure.0)) {
-        let (ours, cell) = summarize(&servers[0], metric);
-        let _ = write!(lines, "| {} | {metric} | {cell} |", std::mem::take(&mut title));
-        for figures in &servers[1..] {
-            let (theirs, cell) = summarize(figures, metric);
-            let _ = write!(lines, " {cell} | {} |", format_ratio(ours / theirs));
+        let (medians, cells): (Vec<f64>, Vec<String>) =
+            servers.iter().map(|figures| summarize(figures, metric)).unzip();
+        let _ = write!(lines, "| {} | {metric} | {} |", std::mem::take(&mut title), cells[0]);
+        for (index, cell) in cells.iter().enumerate().skip(1) {
+            let [dividend, divisor] = ratio_terms(names, index);
+            let _ = write!(lines, " {cell} | {} |", format_ratio(medians[dividend] / medians[divisor]));
         }
         lines.push('\n');
     }
@@ -81,7 +93,22 @@ mod tests {
     #[test]
     fn rounds_give_a_median_a_range_and_a_ratio_to_each_server() {
         let ours = vec![("ms", 900.0), ("ms", 100.0), ("ms", 200.0)];
-        let lines = compare("put", &[ours, vec![("ms", 400.0)], vec![("ms", f64::NAN)]]);
+        let lines = compare(
+            "put",
+            &["kvorum", "etcd", "earlier"],
+            &[ours, vec![("ms", 400.0)], vec![("ms", f64::NAN)]],
+        );
         assert_eq!(lines, "| put | ms | 200 (100 to 900) | 400 | **0.50** | - | - |\n");
+    }
+
+    #[test]
+    fn the_plain_build_is_divided_by_etcd() {
+        let names = ["kvorum", "etcd", "plain"];
+        let servers = [200.0, 400.0, 300.0].map(|millis| vec![("ms", millis)]);
+        assert!(header(&names).contains("| kvorum | etcd | ratio | plain | ratio of plain |"));
+        assert_eq!(
+            compare("put", &names, &servers),
+            "| put | ms | 200 | 400 | **0.50** | 300 | **0.75** |\n"
+        );
     }
 }

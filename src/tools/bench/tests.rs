@@ -50,9 +50,7 @@ fn the_comparison_updates_a_page() {
             text.starts_with("intro\n") && text.ends_with("rest\n") && !text.contains("\nold\n"),
             "{text}"
         );
-        for expected in
-            ["| put, 1 client at the leader | kvorum |", "| etcd |", "| ratio |", "| anonymous MB |"]
-        {
+        for expected in ["| put, 1 client at the leader | kvorum |", "| etcd |", "| ratio |"] {
             assert!(text.contains(expected), "{expected} is missing from {text}");
         }
         assert_eq!(files_in(ctx.dir()), ["page.txt"]);
@@ -109,6 +107,8 @@ fn bad_input_is_named_before_a_cluster_starts() {
             ("workloads", 128, "--scale (KVORUM_WORKLOAD_SCALE) is \"half\"; use a number from"),
             ("noisy-neighbour --seconds 0", 128, "--seconds is \"0\"; use a number from"),
             ("workloads --scale 1 --seconds 0", 128, "--seconds is \"0\"; use a number from"),
+            ("workloads --scale 1 --pause-seconds 0", 128, "--pause-seconds is \"0\"; use a number from"),
+            ("workloads --plain kvorum --kvorum-only", 1, "cannot be used with"),
             ("costs --rows range,busy", 128, "--rows: unknown row \"busy\"; valid rows are range, "),
             ("costs --scale 2", 128, "--scale is \"2\"; use a number from 0.001 to 1"),
             ("costs --sizes huge", 1, "possible values: small, large"),
@@ -156,8 +156,54 @@ fn a_short_workload_prints_a_column_for_an_earlier_release() {
 }
 
 #[test]
-fn every_row_of_the_costs_runs_on_both_servers() {
+fn the_workloads_on_memory_and_slow_clients_run_on_both_servers() {
     server_test(5 * LIMIT, async |ctx| {
+        let line = "workloads --rows idle-limited,history-slow,small-store,pause --scale 0.002 --seconds 1 --pause-seconds 1";
+        let mut command = command(program("kvorum-bench"), line, ctx.dir());
+        let (code, page, log) =
+            outcome(command.args(["--kvorum", program("kvorum"), "--etcd"]).arg(etcd().path)).await;
+        assert_eq!(code, Some(0), "{log}");
+        for expected in [
+            "| idle under a memory limit of 128 MiB | CPU ms per second |",
+            "| puts per second |",
+            "| anonymous MB after their updates and lists |",
+            "| update after, CPU us |",
+            "The pause lasts at least 1 s.",
+        ] {
+            assert!(page.contains(expected), "{expected} is missing from {page}");
+        }
+        assert_eq!(files_in(ctx.dir()), [""; 0]);
+    });
+}
+
+#[test]
+fn a_run_of_one_row_with_a_plain_build_keeps_the_other_rows_of_a_page() {
+    server_test(3 * LIMIT, async |ctx| {
+        let page = ctx.dir().join("page.md");
+        let old = "Earlier run.\n\n| row | request |\n|---|---|\n| `hash` | kept |\n";
+        fs::write(
+            &page,
+            format!(
+                "<!-- generated: costs -->\n{old}| `range` | stale |\n<!-- end of generated: costs -->\n"
+            ),
+        )
+        .unwrap();
+        let line = "costs --rows range --sizes small --scale 0.002 --seconds 0.02 --out page.md";
+        let mut command = command(program("kvorum-bench"), line, ctx.dir());
+        command
+            .args(["--kvorum", program("kvorum"), "--plain", program("kvorum"), "--etcd"])
+            .arg(etcd().path);
+        let (code, _, log) = outcome(&mut command).await;
+        assert_eq!(code, Some(0), "{log}");
+        let text = fs::read_to_string(page).unwrap();
+        assert!(text.contains("| ratio | ratio of plain |") && text.contains("| `range` | Range "), "{text}");
+        assert!(text.contains(old) && !text.contains("stale"), "{text}");
+    });
+}
+
+#[test]
+fn every_row_of_the_costs_runs_on_both_servers() {
+    server_test(7 * LIMIT, async |ctx| {
         let (_, help, _) = outcome(&mut command(program("kvorum-bench"), "costs --help", ctx.dir())).await;
         let (_, rows) = help.split_once("Rows:\n").expect(&help);
         let rows: Vec<_> = rows.lines().filter_map(|line| line.split_whitespace().next()).collect();
@@ -171,6 +217,7 @@ fn every_row_of_the_costs_runs_on_both_servers() {
         let (code, page, log) = outcome(&mut command).await;
         assert_eq!(code, Some(0), "{log}");
         assert!(page.contains("| row | request | size | ratio |\n"), "{page}");
+        assert!(page.contains("| row | request | size | ms | CPU ms |\n"), "{page}");
         for row in rows {
             assert!(page.contains(&format!("\n| `{row}` | ")), "{row} is missing from {page}");
         }

@@ -51,7 +51,7 @@ impl ToolFlags {
 /// The tools of one server.
 #[derive(Clone)]
 pub(crate) struct Tools {
-    is_etcd: bool,
+    pub is_etcd: bool,
     /// The program with etcdctl's commands.
     pub online: String,
     /// The program with etcdutl's commands.

@@ -1,5 +1,6 @@
 //! What the members have used, according to `/proc`, their block device and their data directories.
 
+use std::collections::HashMap;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -37,6 +38,30 @@ impl Meter {
     /// Returns how often a thread went to sleep. Threads that have exited are missing.
     pub(crate) fn wake_ups(&self) -> f64 {
         wake_ups(&self.pids) as f64 - self.wake_ups as f64
+    }
+}
+
+/// Counts CPU time in nanoseconds, for work that is too short for the ticks of a [`Meter`]. It misses the time of
+/// threads that exit meanwhile.
+pub(crate) struct ThreadMeter {
+    pids: Vec<u32>,
+    nanos: HashMap<i32, u64>,
+}
+
+impl ThreadMeter {
+    pub(crate) fn start(pids: Vec<u32>) -> ThreadMeter {
+        ThreadMeter { nanos: thread_nanos(&pids), pids }
+    }
+
+    /// Returns NaN if the kernel keeps no such statistics.
+    pub(crate) fn cpu_seconds(&self) -> f64 {
+        let before = |thread: i32| self.nanos.get(&thread).copied().unwrap_or_default();
+        let used =
+            thread_nanos(&self.pids).into_iter().map(|(thread, nanos)| nanos.saturating_sub(before(thread)));
+        match used.sum::<u64>() {
+            0 => f64::NAN,
+            nanos => nanos as f64 / 1e9,
+        }
     }
 }
 
@@ -107,6 +132,11 @@ fn device_written_bytes() -> Option<u64> {
     let stat = fs::read_to_string(format!("/sys/dev/block/{}:{}/stat", major(device), minor(device))).ok()?;
     // The kernel counts sectors of 512 bytes, whatever the device has.
     Some(stat.split_whitespace().nth(6)?.parse::<u64>().ok()? * 512)
+}
+
+fn thread_nanos(pids: &[u32]) -> HashMap<i32, u64> {
+    let threads = processes(pids).flat_map(|process| process.tasks()).flatten().flatten();
+    threads.filter_map(|thread| Some((thread.tid, thread.schedstat().ok()?.sum_exec_runtime))).collect()
 }
 
 fn wake_ups(pids: &[u32]) -> u64 {

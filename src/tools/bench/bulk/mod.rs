@@ -116,7 +116,7 @@ async fn compare_servers(flags: &Flags, pods: usize, workload: Workload) -> Resu
             rows[index].1[column].extend(figures);
         }
     }
-    Ok(rows.iter().map(|(title, columns)| compare(title, columns)).collect())
+    Ok(rows.iter().map(|(title, columns)| compare(title, &flags.comparison.names(), columns)).collect())
 }
 
 impl Contender<'_> {

@@ -7,6 +7,7 @@ pub(crate) mod replace;
 mod security;
 
 use std::net::TcpListener;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -20,6 +21,8 @@ pub(crate) use member::Member;
 pub(crate) use network::Network;
 use network::Proxy;
 pub(crate) use security::{COMMON_NAME, as_root, enable_auth, write_certificates};
+
+const DIRECTORY_PREFIX: &str = "kvorum-bench-";
 
 /// What all members of a cluster have in common.
 #[derive(Clone, Default)]
@@ -35,6 +38,8 @@ pub(crate) struct Spec {
     pub memory_limit: Option<MemoryLimit>,
     /// Without it, the members connect to each other directly.
     pub network: Option<Network>,
+    /// Where to keep the data, instead of `$TMPDIR`.
+    pub parent: Option<PathBuf>,
 }
 
 /// The URLs of one member.
@@ -77,7 +82,7 @@ impl Cluster {
 
     /// Configures the members without starting them.
     pub(crate) fn prepare(mut spec: Spec) -> Result<Cluster> {
-        let directory = temporary_directory()?;
+        let directory = spec.parent.as_deref().map_or_else(temporary_directory, directory_in)?;
         let mut tls = Tls::default();
         if spec.is_secure {
             tls = write_certificates(directory.path()).context("creating certificates")?;
@@ -214,8 +219,13 @@ impl Cluster {
 }
 
 pub(crate) fn temporary_directory() -> Result<TempDir> {
-    TempDir::with_prefix("kvorum-bench-")
+    TempDir::with_prefix(DIRECTORY_PREFIX)
         .context("creating a data directory; set TMPDIR to a writable directory")
+}
+
+fn directory_in(parent: &Path) -> Result<TempDir> {
+    TempDir::with_prefix_in(DIRECTORY_PREFIX, parent)
+        .with_context(|| format!("creating a data directory in {}", parent.display()))
 }
 
 /// Returns the addresses of `count` members, all on distinct free ports.

@@ -18,6 +18,15 @@ pub(super) async fn get_json(turn: &Turn) -> Result<Cost> {
 
 pub(super) async fn get_fields(turn: &Turn) -> Result<Cost> {
     turn.write_pods().await?;
+    print_fields(turn).await
+}
+
+pub(super) async fn get_binary_fields(turn: &Turn) -> Result<Cost> {
+    turn.fill(turn.size, pods::encrypted, 0).await?;
+    print_fields(turn).await
+}
+
+async fn print_fields(turn: &Turn) -> Result<Cost> {
     turn.repeat_command(async || {
         let output = String::from_utf8(get_all(turn, "fields").await?)?;
         check_count(output.lines().filter(|line| line.starts_with("\"Value\" : ")).count(), turn.size)

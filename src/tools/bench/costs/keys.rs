@@ -1,4 +1,4 @@
-//! Rows that read, compare, write or delete many keys in one request.
+//! Rows that read, compare, write or delete keys through gRPC.
 
 use anyhow::{Result, ensure};
 use kvorum_client::Client;
@@ -6,8 +6,9 @@ use kvorum_proto::etcdserverpb::{self as pb, compare};
 
 use super::turn::{Cost, Turn};
 use crate::pods;
-use crate::traffic::{operation, put, range_of};
+use crate::traffic::{count_keys, operation, put, range_of};
 
+const PUT_KEYS: usize = 10_000;
 const TXN_CLIENTS: usize = 4;
 /// After this many transactions, the compared or the updated keys repeat.
 const COMPARE_CYCLE: usize = 100;
@@ -82,4 +83,17 @@ pub(super) async fn update_pods(turn: &Turn) -> Result<Cost> {
         check_count(client.txn(&txn).await?.responses.len(), turn.size)
     })
     .await
+}
+
+/// The size is the number of clients.
+pub(super) async fn put_small(turn: &Turn) -> Result<Cost> {
+    let clients = turn.connect(turn.size).await?;
+    let cost = turn
+        .repeat(&clients, async |client: Client, number: usize| {
+            client.put(&put(pods::key(number % PUT_KEYS), pods::tiny(number, 0))).await?;
+            Ok(())
+        })
+        .await?;
+    check_count(count_keys(&clients[0], pods::PREFIX).await?, cost.requests.min(PUT_KEYS))?;
+    Ok(cost)
 }

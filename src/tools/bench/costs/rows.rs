@@ -6,7 +6,9 @@ use anyhow::Result;
 use futures::future::LocalBoxFuture;
 
 use super::turn::{Cost, Turn};
-use super::{commands, gateway, keys, logins, maintenance, objects};
+use super::{
+    commands, gateway, histories, keys, logins, maintenance, namespace, objects, rules, spans, tmpfs,
+};
 use crate::{pods, resources};
 
 type Measure = for<'a> fn(&'a mut Turn) -> LocalBoxFuture<'a, Result<Cost>>;
@@ -22,6 +24,8 @@ pub(super) struct Row {
     pub sizes: [usize; 2],
     pub measure: Measure,
     pub needs_tools: bool,
+    /// Without a counterpart in etcd, the row has absolute figures.
+    pub is_compared: bool,
 }
 
 pub(super) const ROWS: &[Row] = &[
@@ -53,6 +57,29 @@ pub(super) const ROWS: &[Row] = &[
     row("helm-update", "update a Helm Secret", Unit::Bytes, [100_000, 500_000], |turn| {
         Box::pin(objects::update(turn, resources::helm))
     }),
+    row("helm-get", "get a Helm Secret", Unit::Bytes, [100_000, 500_000], |turn| {
+        Box::pin(objects::get(turn, resources::helm))
+    }),
+    row("trace-off", "put without tracing", Unit::Clients, [2, 100], |turn| Box::pin(keys::put_small(turn))),
+    row("trace-none", "put with tracing, not sampled", Unit::Clients, [2, 100], |turn| {
+        Box::pin(spans::put_unsampled(turn))
+    }),
+    row("trace-all", "put with tracing, sampled", Unit::Clients, [2, 100], |turn| {
+        Box::pin(spans::put_sampled(turn))
+    }),
+    row("trace-gateway", "put through the gateway, sampled", Unit::Bytes, [256, 500_000], |turn| {
+        Box::pin(spans::gateway_put_sampled(turn))
+    }),
+    row("tmpfs-put", "put with the data in memory", Unit::Clients, [2, 100], |turn| {
+        Box::pin(tmpfs::put(turn))
+    }),
+    row(
+        "tmpfs-update",
+        "update a JSON resource with the data in memory",
+        Unit::Bytes,
+        [5_000, 50_000],
+        |turn| Box::pin(tmpfs::update(turn)),
+    ),
     row("hash", "Hash of 256 B values", Unit::Keys, [10_000, 100_000], |turn| {
         Box::pin(maintenance::hash(turn))
     }),
@@ -93,6 +120,10 @@ pub(super) const ROWS: &[Row] = &[
         Box::pin(commands::get_fields(turn))
     })
     .with_tools(),
+    row("ctl-binary", "`get -w fields` of 15 kB of random bytes", Unit::Keys, [150, 1_500], |turn| {
+        Box::pin(commands::get_binary_fields(turn))
+    })
+    .with_tools(),
     row("ctl-status", "`snapshot status`", Unit::Pods, [500, 3_000], |turn| {
         Box::pin(commands::snapshot_status(turn))
     })
@@ -101,6 +132,30 @@ pub(super) const ROWS: &[Row] = &[
         Box::pin(commands::snapshot_restore(turn))
     })
     .with_tools(),
+    row("rules-save", "`backup save` with users and roles", Unit::Users, [10, 3_000], |turn| {
+        Box::pin(rules::save(turn))
+    })
+    .without_etcd(),
+    row("rules-restore", "`backup restore` with users and roles", Unit::Users, [10, 3_000], |turn| {
+        Box::pin(rules::restore(turn))
+    })
+    .without_etcd(),
+    row("history-choose", "a restore's choice, in `backup verify`", Unit::Histories, [10, 1_000], |turn| {
+        Box::pin(histories::choose(turn))
+    })
+    .without_etcd(),
+    row("history-list", "`backup list`", Unit::Histories, [10, 1_000], |turn| {
+        Box::pin(histories::list(turn))
+    })
+    .without_etcd(),
+    row(
+        "undo-namespace",
+        "`undo --kubernetes-namespace`, planned and applied",
+        Unit::Objects,
+        [50, 5_000],
+        |turn| Box::pin(namespace::undo(turn)),
+    )
+    .without_etcd(),
 ];
 
 const fn row(
@@ -110,12 +165,17 @@ const fn row(
     sizes: [usize; 2],
     measure: Measure,
 ) -> Row {
-    Row { name, title, unit, sizes, measure, needs_tools: false }
+    Row { name, title, unit, sizes, measure, needs_tools: false, is_compared: true }
 }
 
 impl Row {
     const fn with_tools(self) -> Row {
         Row { needs_tools: true, ..self }
+    }
+
+    /// Marks a command that only kvorumctl has.
+    const fn without_etcd(self) -> Row {
+        Row { needs_tools: true, is_compared: false, ..self }
     }
 }
 
@@ -126,6 +186,10 @@ pub(super) enum Unit {
     Pods,
     Compares,
     Watchers,
+    Clients,
+    Users,
+    Histories,
+    Objects,
     /// The length of one value.
     Bytes,
     BcryptCost,
@@ -148,6 +212,10 @@ impl Unit {
             (Unit::Pods, _) => format!("{count} Pods"),
             (Unit::Compares, _) => format!("{count} compares"),
             (Unit::Watchers, _) => format!("{count} watchers"),
+            (Unit::Clients, _) => format!("{count} clients"),
+            (Unit::Users, _) => format!("{count} users"),
+            (Unit::Histories, _) => format!("{count} histories"),
+            (Unit::Objects, _) => format!("{count} objects"),
             (Unit::Bytes, ..1000) => format!("{size} B"),
             (Unit::Bytes, ..1_000_000) => format!("{} kB", size as f64 / 1e3),
             (Unit::Bytes, _) => format!("{} MB", size as f64 / 1e6),
@@ -161,7 +229,7 @@ pub(super) fn help() -> String {
     let mut text = "Rows:\n".to_owned();
     for row in ROWS {
         let [small, large] = row.sizes.map(|size| row.unit.label(size));
-        let _ = writeln!(text, "  {:15}{} ({small}; {large})", row.name, row.title);
+        let _ = writeln!(text, "  {:16}{} ({small}; {large})", row.name, row.title);
     }
     text
 }

@@ -1,5 +1,6 @@
 //! One server's turn at one size of a row, and the ways to measure it.
 
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
@@ -25,6 +26,16 @@ const FILL_TXN_PUTS_MAX: usize = 100;
 const PREPARED_CPU_SHARE: f64 = 0.2;
 const PREPARED_REQUESTS_MAX: usize = 20;
 
+/// What all turns of a run have in common.
+#[derive(Clone)]
+pub(super) struct Setting {
+    pub duration: Duration,
+    /// A directory in memory.
+    pub tmpfs: PathBuf,
+    /// For files that take long to make, and that later turns use again.
+    pub fixtures: PathBuf,
+}
+
 pub(super) struct Turn {
     pub cluster: Cluster,
     pub tools: Tools,
@@ -32,12 +43,14 @@ pub(super) struct Turn {
     pub size: usize,
     /// For the row's own files.
     pub directory: TempDir,
-    duration: Duration,
+    pub setting: Setting,
 }
 
 #[derive(Clone, Copy, Default)]
 pub(super) struct Cost {
     cpu_seconds: f64,
+    /// The time from the start of the requests to their end.
+    seconds: f64,
     pub requests: usize,
 }
 
@@ -46,17 +59,22 @@ impl Cost {
     pub(super) fn micros(self) -> f64 {
         self.cpu_seconds * 1e6 / self.requests as f64
     }
+
+    /// Returns the time of one request, if they ran one after another.
+    pub(super) fn millis(self) -> f64 {
+        self.seconds * 1e3 / self.requests as f64
+    }
 }
 
-fn spec(binary: &str, flags: &[&str]) -> Spec {
+pub(super) fn spec(binary: &str, flags: &[&str]) -> Spec {
     let flags = SERVER_FLAGS.iter().chain(flags).map(|flag| (*flag).to_owned()).collect();
     Spec { binary: binary.to_owned(), members: 1, flags, ..Spec::default() }
 }
 
 impl Turn {
-    pub(super) async fn start(binary: &str, tools: Tools, size: usize, duration: Duration) -> Result<Turn> {
+    pub(super) async fn start(binary: &str, tools: Tools, size: usize, setting: Setting) -> Result<Turn> {
         let directory = temporary_directory()?;
-        Ok(Turn { cluster: Cluster::start(spec(binary, &[])).await?, tools, size, directory, duration })
+        Ok(Turn { cluster: Cluster::start(spec(binary, &[])).await?, tools, size, directory, setting })
     }
 
     /// Replaces the cluster with an empty one that has more flags, and has not started.
@@ -100,12 +118,12 @@ impl Turn {
         clients: &[C],
         request: impl AsyncFn(C, usize) -> Result<()>,
     ) -> Result<Cost> {
-        self.measure(&self.cluster.pids(), saturate(clients, self.duration, request)).await
+        self.measure(&self.cluster.pids(), saturate(clients, self.setting.duration, request)).await
     }
 
     /// Measures the programs that `command` runs, without the server.
     pub(super) async fn repeat_command(&self, command: impl AsyncFn() -> Result<()>) -> Result<Cost> {
-        self.measure(&[], saturate(&[()], self.duration, async |(), _| command().await)).await
+        self.measure(&[], saturate(&[()], self.setting.duration, async |(), _| command().await)).await
     }
 
     /// Measures the server and the tools in `request`, but not in `prepare`, which precedes each request.
@@ -115,16 +133,38 @@ impl Turn {
         request: impl AsyncFn(&mut Turn) -> Result<()>,
     ) -> Result<Cost> {
         let mut cost = Cost::default();
-        let end = Instant::now() + self.duration;
-        let enough_seconds = self.duration.as_secs_f64() * PREPARED_CPU_SHARE;
+        let end = Instant::now() + self.setting.duration;
+        let enough_seconds = self.setting.duration.as_secs_f64() * PREPARED_CPU_SHARE;
         while Instant::now() < end
             || (cost.cpu_seconds < enough_seconds && cost.requests < PREPARED_REQUESTS_MAX)
         {
             prepare(self).await?;
             self.settle().await;
             let before = children_cpu_seconds(&self.cluster.pids())?;
+            let started = Instant::now();
             request(self).await?;
+            cost.seconds += started.elapsed().as_secs_f64();
             self.settle().await;
+            cost.cpu_seconds += children_cpu_seconds(&self.cluster.pids())? - before;
+            cost.requests += 1;
+        }
+        Ok(cost)
+    }
+
+    /// Like [`Self::repeat_prepared`] without its pauses, for a command that leaves the server no deferred work.
+    pub(super) async fn time_command(
+        &mut self,
+        prepare: impl AsyncFn(&mut Turn) -> Result<()>,
+        command: impl AsyncFn(&Turn) -> Result<()>,
+    ) -> Result<Cost> {
+        let mut cost = Cost::default();
+        let end = Instant::now() + self.setting.duration;
+        while cost.requests == 0 || Instant::now() < end {
+            prepare(self).await?;
+            let before = children_cpu_seconds(&self.cluster.pids())?;
+            let started = Instant::now();
+            command(self).await?;
+            cost.seconds += started.elapsed().as_secs_f64();
             cost.cpu_seconds += children_cpu_seconds(&self.cluster.pids())? - before;
             cost.requests += 1;
         }
@@ -135,12 +175,14 @@ impl Turn {
     async fn measure(&self, pids: &[u32], requests: impl Future<Output = Result<usize>>) -> Result<Cost> {
         self.settle().await;
         let before = children_cpu_seconds(pids)?;
+        let started = Instant::now();
         let requests = requests.await?;
+        let seconds = started.elapsed().as_secs_f64();
         self.settle().await;
-        Ok(Cost { cpu_seconds: children_cpu_seconds(pids)? - before, requests })
+        Ok(Cost { cpu_seconds: children_cpu_seconds(pids)? - before, seconds, requests })
     }
 
     async fn settle(&self) {
-        sleep(SETTLE.min(self.duration)).await;
+        sleep(SETTLE.min(self.setting.duration)).await;
     }
 }

@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::cluster::{Cluster, MemoryLimit, Spec, replace};
 use crate::flags::parse_number;
+use crate::machine;
 use crate::output::say;
 use crate::page::Section;
 use crate::program;
@@ -113,7 +114,7 @@ async fn measure_cluster(flags: &Flags, members: usize, shape: Shape, gigabytes:
         cluster: Cluster::start(spec).await?,
         shape,
         keys: shape.keys(gigabytes),
-        text: String::new(),
+        text: format!("{}.\n\n", machine::describe()),
     };
     let outcome = within(CLUSTER_TIMEOUT, store.run_operations(flags)).await;
     store.cluster.finish(outcome, flags.keep)?;

@@ -15,6 +15,7 @@ use crate::cluster::{Cluster, Network, Spec};
 use crate::comparison::{Comparison, Server};
 use crate::figures::Figures;
 use crate::flags::parse_number;
+use crate::machine;
 use crate::output::say;
 use crate::page::Section;
 use crate::wait::within;
@@ -145,8 +146,8 @@ pub(crate) async fn run(flags: &Flags) -> Result<()> {
     let versions = flags.comparison.versions()?;
     let header = flags.comparison.header();
     let mut table = format!(
-        "Measured on {versions} and {} CPUs. The latencies and errors are those of the quiet user.\n\n{header}",
-        std::thread::available_parallelism()?,
+        "Measured on {versions}. The latencies and errors are those of the quiet user.\n{}.\n\n{header}",
+        machine::describe(),
     );
     for row in if flags.rows.is_empty() { Row::value_variants() } else { &flags.rows } {
         let scenario = row.scenario();

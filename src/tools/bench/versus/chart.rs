@@ -225,7 +225,7 @@ mod tests {
             ("put-1000", Metric::Rate, 300.0),
             ("get-100", Metric::Rate, 80.0),
             ("get-1000", Metric::P50, 100.1),
-            ("plain-memory", Metric::Anonymous, 90.0),
+            ("leases-memory", Metric::Anonymous, 90.0),
         ] {
             kvorum.record(row, Ok([(metric, ours)].into()));
             etcd.record(row, Ok([(metric, 100.0)].into()));

@@ -102,6 +102,7 @@ pub(super) enum Work {
     /// Sends [`COUNTED_REQUESTS`] once, so that both servers hold the same data afterwards.
     Counted(Traffic),
     EtcdTool,
+    /// Only for a setup without timed writes, because those give the faster server more revisions.
     Memory,
     Restart,
     Defragment,
@@ -123,7 +124,7 @@ const LIST: Operation = Operation::ListPage { objects: OBJECTS, page_size: PAGE_
 const RANDOM_GET: Operation = Operation::Get { key_size: KEY_BYTES, key_space: MANY_KEYS };
 
 /// All rows, in the order in which they run.
-pub(super) static ROWS: [Row; 31] = {
+pub(super) static ROWS: [Row; 28] = {
     use Setup::{Baseline, LargeValues, Leases, ManyKeys, Objects, Plain, Secure};
     [
         row("put-1", "put, 1 client at the leader", Plain, timed(PUT, 1)),
@@ -133,17 +134,14 @@ pub(super) static ROWS: [Row; 31] = {
         row("get-1000", "linearizable get of one key, 1000 clients", Plain, timed(get(false), 1000)),
         row("serializable-100", "serializable get of one key, 100 clients", Plain, timed(get(true), 100)),
         row("serializable-1000", "serializable get of one key, 1000 clients", Plain, timed(get(true), 1000)),
-        memory("plain-memory", Plain),
         row("secure-100", "put, 100 clients", Secure, timed(PUT, 100)),
         row("secure-1000", "put, 1000 clients", Secure, timed(PUT, 1000)),
-        memory("secure-memory", Secure),
         row("keepalive", "keep-alive, 1000 streams", Leases, timed(KEEP_ALIVE, 1000)),
         memory("leases-memory", Leases),
         row("list", "list page of 500 objects, 6 clients", Objects, timed(LIST, 6)),
         row("update", "kube-apiserver's update, 100 clients", Objects, timed(Operation::Update, 100)),
         row("watch-1000", "put delivered to 1000 watchers on 100 streams", Objects, notify(10)),
         row("watch-10000", "put delivered to 10,000 watchers on 100 streams", Objects, notify(100)),
-        memory("objects-memory", Objects),
         row("baseline", "put to random keys, 100 clients", Baseline, random_puts(BASELINE_KEYS)),
         row("tool", "put by etcd's benchmark tool, 1000 clients", Baseline, Work::EtcdTool),
         row("failover", "kill -9 of the leader to the next write", Baseline, Work::Failover),
@@ -254,7 +252,7 @@ impl Row {
 }
 
 /// Parses `--rows`. The first word of an ID selects all rows that share it, and an empty list selects all rows.
-/// The initial load and the memory of each setup in use are always included, because they take no extra time.
+/// The initial load and the memory row of each setup in use are always included, because they take no extra time.
 pub(super) fn select(list: &str, has_tool: bool) -> Result<Vec<&'static Row>, String> {
     let names: Vec<&str> = list.split(',').map(str::trim).filter(|name| !name.is_empty()).collect();
     if let Some(unknown) = names.iter().find(|name| !ROWS.iter().any(|row| row.matches(name))) {
@@ -280,7 +278,7 @@ mod tests {
     #[test]
     fn rows_are_selected_by_name_or_family() {
         let ids = |list| select(list, true).unwrap().iter().map(|row| row.id).collect::<Vec<_>>().join(" ");
-        assert_eq!(ids("secure,put-100"), "put-100 plain-memory secure-100 secure-1000 secure-memory");
+        assert_eq!(ids("secure,put-100"), "put-100 secure-100 secure-1000");
         assert_eq!(ids("keys-restart"), "keys-load keys-memory keys-restart");
         assert_eq!(select("", true).unwrap().len(), ROWS.len());
         assert_eq!(select("", false).unwrap().len(), ROWS.len() - 1);

@@ -19,7 +19,7 @@ use crate::pods;
 use crate::traffic::{
     connect, end_of, fill, guarded, operation, put, receive, receive_created, saturate, watch_prefix,
 };
-use crate::usage::Meter;
+use crate::usage::{Meter, children_cpu_seconds};
 
 /// With frequent checkpoints, a restart replays no Pod into the server's caches.
 pub(super) const COLD_FLAG: &str = "--snapshot-count=100";
@@ -42,7 +42,8 @@ pub(super) async fn list(cluster: &Cluster, duration: Duration) -> Result<Figure
     .await
 }
 
-/// Restarts the member before each pass over the Pods. The restarts take part of `duration`, but are not counted.
+/// Restarts the member before each pass over the Pods. The restarts take part of `duration`, and only one figure
+/// includes their CPU time.
 pub(super) async fn list_cold(cluster: &mut Cluster, duration: Duration) -> Result<Figures> {
     write_pods(cluster).await?;
     for _ in 0..CHECKPOINT_PUTS {
@@ -52,11 +53,13 @@ pub(super) async fn list_cold(cluster: &mut Cluster, duration: Duration) -> Resu
     let pages = page_requests();
     let mut count = 0.0;
     let mut cpu_seconds = 0.0;
+    let mut cpu_seconds_with_starts = 0.0;
     let mut seconds = 0.0;
     let end = Instant::now() + duration;
     while Instant::now() < end {
         cluster.members[0].kill();
         evict(&cluster.members[0].data_dir).context("evicting the data from the page cache")?;
+        let before_start = children_cpu_seconds(&[])?;
         cluster.repair().await?;
         let client = cluster.members[0].connect().await?;
         let used = Meter::start(cluster.pids());
@@ -66,9 +69,14 @@ pub(super) async fn list_cold(cluster: &mut Cluster, duration: Duration) -> Resu
         }
         seconds += started.elapsed().as_secs_f64();
         cpu_seconds += used.cpu_seconds()?;
+        cpu_seconds_with_starts += children_cpu_seconds(&cluster.pids())? - before_start;
         count += pages.len() as f64;
     }
-    Ok(vec![(CPU, cpu_seconds * 1e6 / count), (RATE, count / seconds)])
+    Ok(vec![
+        (CPU, cpu_seconds * 1e6 / count),
+        ("CPU us per request, with the start", cpu_seconds_with_starts * 1e6 / count),
+        (RATE, count / seconds),
+    ])
 }
 
 pub(super) async fn conflict(cluster: &Cluster, duration: Duration) -> Result<Figures> {
