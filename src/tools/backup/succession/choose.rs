@@ -1,8 +1,10 @@
 //! Chooses the history that a restore takes, and finds the question that a writer reports before a restore has to ask.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use kvorum_core::transfer::Doubt;
 
-use super::{Facts, Place, Succession};
+use super::{Facts, Place, Succession, group};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Question<'a> {
@@ -40,7 +42,8 @@ impl Succession {
         let yields = |id: &str, other: &str| {
             is_replaced(id, other) || (self.is_copy_of(id, other) && !self.is_copy_of(other, id))
         };
-        let remains = |id: &&str| !selection.iter().any(|other| yields(id, other));
+        let is_related = |id: &str| self.successors.contains_key(id) || self.originals.contains_key(id);
+        let remains = |id: &&str| !(is_related(id) && selection.iter().any(|other| yields(id, other)));
         let remaining: Vec<_> = selection.iter().copied().filter(remains).collect();
         if remaining.is_empty() { selection.to_vec() } else { remaining }
     }
@@ -72,10 +75,9 @@ impl Succession {
 
     /// Returns what the user must decide about a cluster that saves to this history.
     pub(crate) fn question(&self, id: &str) -> Option<Question<'_>> {
-        let successor =
-            self.ids().find(|new| self.replaces(new, id) && self.is_last(new) && !self.is_copy_of(id, new));
+        let successor = self.replacements(id).find(|new| self.is_last(new) && !self.is_copy_of(id, new));
         let replaced = successor.map(|other| Question { other, doubt: Doubt::Replaced });
-        replaced.or_else(|| self.earlier_rivals(id).into_iter().next())
+        replaced.or_else(|| self.earlier_rivals(id).next())
     }
 
     /// Returns what a writer reports: its own question, or that of a cluster with its data, which may be gone by now.
@@ -95,8 +97,8 @@ impl Succession {
 
     /// Returns the earlier histories with a write that this one has neither replaced, copied nor acknowledged, and that
     /// are its source or share its schedule. Its sources come first.
-    pub(super) fn earlier_rivals(&self, id: &str) -> Vec<Question<'_>> {
-        let is_open = |other: &&str| {
+    pub(super) fn earlier_rivals<'a>(&'a self, id: &str) -> impl Iterator<Item = Question<'a>> {
+        let is_open = move |other: &&str| {
             *other != id
                 && self.facts(other).is_some_and(Facts::has_write)
                 && !self.replaces(id, other)
@@ -104,25 +106,38 @@ impl Succession {
                 && !self.is_copy_of(other, id)
                 && !self.acknowledges(id, other)
         };
-        let ask = |other| {
-            if self.descends_from(id, other) && self.is_last(other) {
-                return Some(Question { other, doubt: Doubt::Source });
-            }
-            let is_earlier = !self.descends_from(other, id) && self.was_there_first(other, id);
-            (is_earlier && self.share_schedule(id, other))
-                .then_some(Question { other, doubt: Doubt::Schedule })
+        let is_source = move |other: &&str| self.descends_from(id, other) && self.is_last(other);
+        let has_sources = self.sources(id).next().is_some();
+        let sources = has_sources.then(|| self.ids()).into_iter().flatten().filter(is_source).filter(is_open);
+        let is_earlier = move |other: &&str| {
+            !is_source(other) && !self.descends_from(other, id) && self.was_there_first(other, id)
         };
-        let mut rivals: Vec<_> = self.ids().filter(is_open).filter_map(ask).collect();
-        rivals.sort_by_key(|question| question.doubt != Doubt::Source);
-        rivals
+        let earlier = self.sharing_schedule(id).into_iter().filter(is_open).filter(is_earlier);
+        let ask = |doubt| move |other| Question { other, doubt };
+        sources.map(ask(Doubt::Source)).chain(earlier.map(ask(Doubt::Schedule)))
     }
 
-    /// Returns whether both remain in a restore from one of their schedules.
-    fn share_schedule(&self, id: &str, other: &str) -> bool {
-        self.schedule_selections(id).any(|writers| {
+    /// Returns the histories that remain with this one in a restore from one of its schedules.
+    fn sharing_schedule(&self, id: &str) -> BTreeSet<&str> {
+        let remaining = self.remaining.get_or_init(|| self.find_remaining());
+        let own = self
+            .facts(id)
+            .into_iter()
+            .flat_map(|facts| &facts.schedules)
+            .map(|schedule| &remaining[schedule]);
+        own.filter(|histories| histories.contains(id)).flatten().map(String::as_str).collect()
+    }
+
+    fn find_remaining(&self) -> BTreeMap<String, BTreeSet<String>> {
+        let writers = self
+            .histories
+            .iter()
+            .flat_map(|(id, facts)| facts.schedules.iter().map(move |schedule| (schedule, id.as_str())));
+        let remain = |(schedule, writers): (String, Vec<&str>)| {
             let remaining = self.drop(&writers, |old, new| self.replaces(new, old));
-            remaining.contains(&id) && remaining.contains(&other)
-        })
+            (schedule, remaining.into_iter().map(str::to_owned).collect())
+        };
+        group(writers).into_iter().map(remain).collect()
     }
 
     /// Returns the histories of each schedule that this one has.
@@ -135,7 +150,10 @@ impl Succession {
 
     /// A history is as old as the first one that it has replaced.
     fn was_there_first(&self, first: &str, second: &str) -> bool {
-        let line = |id| self.ids().filter(move |old| self.follows(id, old));
+        let line = |id| {
+            let candidates = self.successors.keys().map(String::as_str).chain([id]);
+            candidates.filter(move |old| self.follows(id, old) && self.histories.contains_key(*old))
+        };
         line(first).any(|founder| line(second).all(|other| self.began_before(founder, other)))
     }
 
@@ -149,7 +167,7 @@ impl Succession {
 
     /// Returns the history whose users and roles a restore of this one gets: its one declared or assumed successor.
     pub(crate) fn current_of<'a>(&'a self, id: &'a str) -> &'a str {
-        let mut last = self.ids().filter(|new| self.replaces(new, id) && self.is_last(new));
+        let mut last = self.replacements(id).filter(|new| self.is_last(new));
         match (last.next(), last.next()) {
             (Some(current), None) if self.question(current).is_none() => current,
             _ => id,

@@ -20,6 +20,7 @@ mod model;
 mod record;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::OnceLock;
 
 pub(crate) use choose::Question;
 pub(crate) use record::{Claim, Writer};
@@ -71,17 +72,26 @@ impl Facts {
 
 type Pair = (String, String);
 
-/// The histories of a store, and the entries about them.
-#[derive(Debug)]
+/// The histories of a store, and the entries about them. The other fields are derived from these, because most rules
+/// look at each pair of histories.
+#[derive(Debug, Default)]
 pub(crate) struct Succession {
     histories: BTreeMap<String, Facts>,
     entries: BTreeSet<Entry>,
+    /// Each history's own entries, oldest first.
+    own_entries: BTreeMap<String, Vec<Entry>>,
     /// The last entry in which one history acknowledges, assumes, replaces or copies another.
     latest: BTreeMap<Pair, Entry>,
     /// Those of `latest` that still hold.
     links: Vec<Entry>,
+    /// The links that acknowledge, by the history that has recorded them.
+    acknowledgments: BTreeMap<String, Vec<Entry>>,
     /// The histories that have taken over from each one, directly or not. They may have been deleted since.
     successors: BTreeMap<String, BTreeSet<String>>,
+    /// The histories that each copy is a copy of.
+    originals: BTreeMap<String, Vec<String>>,
+    /// The histories that remain in a restore from each schedule.
+    remaining: OnceLock<BTreeMap<String, BTreeSet<String>>>,
 }
 
 impl Succession {
@@ -89,10 +99,14 @@ impl Succession {
         let relations =
             entries.iter().filter(|entry| (Verb::Acknowledges..=Verb::Copies).contains(&entry.verb));
         let latest = relations.map(|entry| (pair(&entry.history, &entry.other), entry.clone())).collect();
-        let mut this = Self { histories, entries, latest, links: Vec::new(), successors: BTreeMap::new() };
+        let own_entries = group(entries.iter().map(|entry| (&entry.history, entry.clone())));
+        let mut this = Self { histories, entries, own_entries, latest, ..Self::default() };
         this.links = this.latest.values().filter(|entry| this.holds(entry)).cloned().collect();
-        let replaced = this.takeovers().map(|link| (link.other.clone(), this.find_successors(&link.other)));
-        this.successors = replaced.collect();
+        this.acknowledgments =
+            group(this.links_with(Verb::Acknowledges).map(|link| (&link.history, link.clone())));
+        let direct = group(this.takeovers().map(|link| (&link.other, link.history.as_str())));
+        this.successors = direct.keys().map(|id| (id.clone(), find_successors(&direct, id))).collect();
+        this.originals = this.find_originals();
         this
     }
 
@@ -130,14 +144,8 @@ impl Succession {
         self.links.iter().filter(|link| matches!(link.verb, Verb::Assumes | Verb::Replaces))
     }
 
-    fn find_successors(&self, id: &str) -> BTreeSet<String> {
-        let mut found = BTreeSet::new();
-        let mut open = vec![id];
-        while let Some(old) = open.pop() {
-            let direct = self.takeovers().filter(|link| link.other == old).map(|link| link.history.as_str());
-            open.extend(direct.filter(|new| found.insert((*new).to_owned())));
-        }
-        found
+    fn links_with(&self, verb: Verb) -> impl Iterator<Item = &Entry> {
+        self.links.iter().filter(move |link| link.verb == verb)
     }
 
     pub(crate) fn facts(&self, id: &str) -> Option<&Facts> {
@@ -150,7 +158,7 @@ impl Succession {
 
     /// Returns a history's own entries, oldest first.
     pub(crate) fn entries_of<'a>(&'a self, id: &'a str) -> impl DoubleEndedIterator<Item = &'a Entry> {
-        self.entries.iter().filter(move |entry| entry.history == id)
+        self.own_entries.get(id).into_iter().flatten()
     }
 
     pub(crate) fn next_number(&self) -> u64 {
@@ -186,7 +194,13 @@ impl Succession {
 
     /// Returns whether no history in the store has replaced this one.
     pub(crate) fn is_last(&self, id: &str) -> bool {
-        !self.ids().any(|new| self.replaces(new, id))
+        self.replacements(id).next().is_none()
+    }
+
+    /// Returns the histories in the store that have replaced this one.
+    fn replacements<'a>(&'a self, id: &str) -> impl Iterator<Item = &'a str> {
+        let successors = self.successors.get(id).into_iter().flatten().map(String::as_str);
+        successors.filter(move |new| self.histories.contains_key(*new) && !self.follows(id, new))
     }
 
     /// Returns whether `other` is a source of the history, or has taken over from one.
@@ -199,16 +213,24 @@ impl Succession {
         id != other && self.originals(id).any(|original| self.follows(other, original))
     }
 
-    fn originals<'a>(&'a self, id: &'a str) -> impl Iterator<Item = &'a str> {
-        let copies = self.links.iter().filter(|link| link.verb == Verb::Copies);
-        let own = copies.filter(move |link| link.history == id || self.inherits(id, link));
-        own.map(|link| link.other.as_str()).filter(move |original| !self.follows(id, original))
+    fn originals(&self, id: &str) -> impl Iterator<Item = &str> {
+        self.originals.get(id).into_iter().flatten().map(String::as_str)
     }
 
-    /// Data from a copy makes a copy, unless that data has been production's since.
+    fn find_originals(&self) -> BTreeMap<String, Vec<String>> {
+        let copies = group(self.links_with(Verb::Copies).map(|link| (&link.history, link)));
+        let own = self.links_with(Verb::Copies).map(|link| (&link.history, link));
+        let inherited = self.histories.keys().flat_map(|id| {
+            let of_sources = self.sources(id).filter_map(|source| copies.get(source)).flatten();
+            of_sources.filter(move |link| self.inherits(id, link)).map(move |link| (id, *link))
+        });
+        let holding = own.chain(inherited).filter(|(id, link)| !self.follows(id, &link.other));
+        group(holding.map(|(id, link)| (id, link.other.clone())))
+    }
+
+    /// Data from a copy makes a copy, unless that data has been production's since. The copy is one of the sources.
     fn inherits(&self, id: &str, copy: &Entry) -> bool {
-        self.sources(id).any(|source| source == copy.history)
-            && !self.sources(&copy.other).any(|source| source == copy.history)
+        !self.sources(&copy.other).any(|source| source == copy.history)
             && !self.sources(id).any(|source| self.replaces(source, &copy.other))
             && !self.may_be_promotion(id, copy)
     }
@@ -229,11 +251,8 @@ impl Succession {
     }
 
     fn acknowledgments<'a>(&'a self, id: &'a str, other: &'a str) -> impl Iterator<Item = &'a Entry> {
-        self.links.iter().filter(move |link| {
-            link.verb == Verb::Acknowledges
-                && self.follows(id, &link.history)
-                && self.follows(other, &link.other)
-        })
+        let inherited = self.acknowledgments.iter().filter(move |(by, _)| self.follows(id, by));
+        inherited.flat_map(|(_, links)| links).filter(move |link| self.follows(other, &link.other))
     }
 
     pub(crate) fn acknowledges(&self, id: &str, other: &str) -> bool {
@@ -266,6 +285,22 @@ impl Succession {
             _ => start(first) <= start(second),
         }
     }
+}
+
+/// `direct` has the histories that have taken over from each one directly.
+fn find_successors(direct: &BTreeMap<String, Vec<&str>>, id: &str) -> BTreeSet<String> {
+    let mut found = BTreeSet::new();
+    let mut open = vec![id];
+    while let Some(old) = open.pop() {
+        open.extend(direct.get(old).into_iter().flatten().filter(|new| found.insert((**new).to_owned())));
+    }
+    found
+}
+
+fn group<'a, T>(items: impl Iterator<Item = (&'a String, T)>) -> BTreeMap<String, Vec<T>> {
+    let mut groups = BTreeMap::<_, Vec<T>>::new();
+    items.for_each(|(key, item)| groups.entry(key.clone()).or_default().push(item));
+    groups
 }
 
 fn pair(history: &str, other: &str) -> Pair {

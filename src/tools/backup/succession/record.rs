@@ -153,8 +153,7 @@ impl Succession {
     /// Returns the narrowest set of histories that a declaration can be about.
     fn find_counterparts(&self, id: &str, verb: Verb) -> BTreeSet<&str> {
         let others = || self.ids().filter(move |other| *other != id);
-        let mut rivals =
-            BTreeSet::from_iter(self.earlier_rivals(id).into_iter().map(|question| question.other));
+        let mut rivals = BTreeSet::from_iter(self.earlier_rivals(id).map(|question| question.other));
         if rivals.is_empty() {
             let offers =
                 self.schedule_selections(id).filter_map(|selection| self.choose(&selection, None).err());
@@ -196,8 +195,7 @@ impl Succession {
             return found;
         }
         found.extend(rivals);
-        let is_open_beside =
-            |other: &&str| self.earlier_rivals(other).iter().any(|question| question.other == id);
+        let is_open_beside = |other: &&str| self.earlier_rivals(other).any(|question| question.other == id);
         if found.is_empty() {
             found.extend(others().filter(|other| self.is_last(other)).filter(is_open_beside));
         }
