@@ -27,11 +27,17 @@ unsafe extern "C" {
     safe fn mi_option_get(option: c_int) -> c_long;
 }
 
+/// Returns the freed memory that waits for its delay. mimalloc looks at that delay only when it allocates or frees, so an
+/// idle process would keep the memory.
+pub fn release_freed() {
+    mi_collect(true);
+}
+
 /// Makes the allocator return freed memory at once, or after its usual delay.
 pub fn release_eagerly(is_eager: bool) {
     // Without a delay, mimalloc ignores the memory that is already scheduled for release.
     if is_eager {
-        mi_collect(true);
+        release_freed();
     }
     for (option, default, eager) in OPTIONS {
         mi_option_set(option, if is_eager { eager } else { default });

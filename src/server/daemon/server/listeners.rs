@@ -23,7 +23,7 @@ use super::facts::Running;
 use super::handshake::{HandshakeLimits, Handshakes, Security};
 use super::member::Member;
 use super::memory_limit::is_machine_size;
-use super::overload;
+use super::memory_thread;
 use super::peer_port::PeerPort;
 use super::peer_san::SanVerifier;
 use super::port::{self, Http, Pool, Stage, Versions};
@@ -114,12 +114,8 @@ impl Ports {
             client_addresses: Vec::new(),
             audit,
         };
-        if let Some(limit_bytes) = config.memory_bytes {
-            overload::watch(
-                limit_bytes,
-                [&ports.clients, &ports.peers, &ports.probes].map(|pool| &pool.clients),
-            )?;
-        }
+        let pools = [&ports.clients, &ports.peers, &ports.probes].map(|pool| &pool.clients);
+        memory_thread::spawn(config.memory_bytes, pools)?;
         ports.listen_for_peers(config, budget, tls.peer.as_ref(), metrics)?;
         ports.listen_for_clients(config, tls.client.as_ref(), metrics)?;
         tokio::spawn(

@@ -21,6 +21,7 @@ mod hold;
 mod listeners;
 mod member;
 mod memory_limit;
+mod memory_thread;
 mod mode;
 mod overload;
 mod peer_port;

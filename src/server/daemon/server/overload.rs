@@ -15,7 +15,6 @@ use std::io;
 use std::net::IpAddr;
 use std::sync::{Arc, OnceLock, Weak};
 use std::task::{Context, Poll};
-use std::thread;
 use std::time::{Duration, Instant};
 
 use futures::task::AtomicWaker;
@@ -28,9 +27,6 @@ use crate::rpc::pressure::{self, Reading};
 use crate::rpc::refusals::CloseCause;
 use crate::rpc::{CALL_BYTES, Recipient};
 
-/// The interval is the time in which this rate, in bytes per millisecond, would use up the free memory.
-const GROWTH_RATE_MAX: u64 = 1 << 20;
-const INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// The shortest time between two readings of the cgroup's statistics, which the kernel must collect first.
 const SOCKET_READING_INTERVAL: Duration = Duration::from_millis(50);
 /// Connections that hold no more than this together are never closed, because they cannot be the cause.
@@ -124,33 +120,43 @@ impl Clients {
     }
 }
 
-/// Watches the memory on a thread of its own, because overload delays the runtime's timers. It ends when a pool is
-/// dropped.
-pub(super) fn watch(limit_bytes: u64, pools: [&Arc<Clients>; 3]) -> io::Result<()> {
-    let pools = pools.map(Arc::downgrade);
-    let monitor = move || {
+/// Compares the memory with the limit. It belongs to the thread that has started it.
+pub(super) struct Monitor {
+    sockets: Option<SocketMemory>,
+    sockets_due: Instant,
+    policy: Policy,
+}
+
+impl Monitor {
+    pub(super) fn start(limit_bytes: u64) -> Self {
         if let Err(error) = pressure::start(limit_bytes) {
             tracing::warn!(%error, "cannot measure this process's memory; mount /proc");
         }
-        let (sockets, mut sockets_due) = (SocketMemory::find(limit_bytes), Instant::now());
-        let mut policy = Policy { limit_bytes, shed_at_bytes: 0 };
-        while pools.iter().all(|pool| pool.strong_count() > 0) {
-            if let Some(sockets) = sockets.as_ref().filter(|_| Instant::now() >= sockets_due) {
-                pressure::report_socket_bytes(sockets.bytes());
-                sockets_due = Instant::now() + SOCKET_READING_INTERVAL;
-            }
-            let Some(Reading { bytes, headroom_bytes }) = pressure::measure() else { break };
-            if policy.must_shed(bytes) {
-                let open: Vec<_> =
-                    pools.iter().filter_map(Weak::upgrade).flat_map(|pool| pool.open()).collect();
-                shed(&open, bytes, limit_bytes);
-            }
-            let interval = Duration::from_millis(headroom_bytes / GROWTH_RATE_MAX);
-            thread::park_timeout(interval.clamp(pressure::TICK, INTERVAL_MAX));
+        let policy = Policy { limit_bytes, shed_at_bytes: 0 };
+        Self { sockets: SocketMemory::find(limit_bytes), sockets_due: Instant::now(), policy }
+    }
+
+    /// Measures the memory, and closes connections of `pools` if it must.
+    pub(super) fn check(&mut self, pools: &[Weak<Clients>]) -> Option<Reading> {
+        if let Some(sockets) = &self.sockets
+            && Instant::now() >= self.sockets_due
+        {
+            pressure::report_socket_bytes(sockets.bytes());
+            self.sockets_due = Instant::now() + SOCKET_READING_INTERVAL;
         }
+        let reading = pressure::measure()?;
+        if self.policy.must_shed(reading.bytes) {
+            let open: Vec<_> = pools.iter().filter_map(Weak::upgrade).flat_map(|pool| pool.open()).collect();
+            shed(&open, reading.bytes, self.policy.limit_bytes);
+        }
+        Some(reading)
+    }
+}
+
+impl Drop for Monitor {
+    fn drop(&mut self) {
         pressure::stop();
-    };
-    thread::Builder::new().name("memory".into()).spawn(monitor).map(drop)
+    }
 }
 
 fn shed(open: &[Arc<Client>], memory_bytes: u64, limit_bytes: u64) {

@@ -22,10 +22,15 @@ use tokio::time::{Sleep, sleep};
 /// The shortest time between two renewals under pressure.
 pub(crate) const TICK: Duration = Duration::from_millis(5);
 
+/// A period with less traffic than this is quiet. Probes and a few small requests must not keep the monitor awake.
+const QUIET_BYTES_MAX: i64 = 16 << 10;
+
 static GAUGE: Mutex<Option<Gauge>> = Mutex::new(None);
 static IS_HIGH: AtomicBool = AtomicBool::new(false);
 static IS_CRITICAL: AtomicBool = AtomicBool::new(false);
 static ALLOWANCE: AtomicI64 = AtomicI64::new(i64::MAX);
+/// The bytes that may still be counted before the current period stops being quiet.
+static QUIET_BYTES_LEFT: AtomicI64 = AtomicI64::new(0);
 /// The socket buffers as the connections estimate them, and as the cgroup last reported them. The larger one counts.
 static ESTIMATED_SOCKET_BYTES: AtomicU64 = AtomicU64::new(0);
 static REPORTED_SOCKET_BYTES: AtomicU64 = AtomicU64::new(0);
@@ -46,7 +51,8 @@ pub(crate) struct Reading {
     pub(crate) headroom_bytes: u64,
 }
 
-/// Starts measuring. The calling thread must call [`measure`] regularly, and is unparked when the pressure rises.
+/// Starts measuring. The calling thread must call [`measure`] regularly, and is unparked when the pressure rises
+/// or a period stops being quiet.
 pub(crate) fn start(limit_bytes: u64) -> io::Result<()> {
     let (statm, monitor) = (File::open("/proc/self/statm")?, thread::current());
     *GAUGE.lock() = Some(Gauge { statm, limit_bytes, monitor, is_releasing_eagerly: false });
@@ -121,14 +127,35 @@ pub(super) fn is_critical() -> bool {
 
 /// Deducts bytes that may stay in a buffer from the allowance.
 pub(crate) fn count(bytes: usize) {
+    count_work(bytes);
     ALLOWANCE.fetch_sub(bytes as i64, Ordering::Relaxed);
 }
 
 /// Like [`count`], for applied entries, which cannot wait.
 pub(crate) fn count_applied(bytes: usize) {
+    count_work(bytes);
     if !is_high() && ALLOWANCE.fetch_sub(bytes as i64, Ordering::Relaxed) <= bytes as i64 {
         measure();
     }
+}
+
+fn count_work(bytes: usize) {
+    if is_quiet()
+        && (1..=bytes as i64).contains(&QUIET_BYTES_LEFT.fetch_sub(bytes as i64, Ordering::Relaxed))
+        && let Some(gauge) = &*GAUGE.lock()
+    {
+        gauge.monitor.unpark();
+    }
+}
+
+/// Returns whether clients and the leader have sent next to no work in the current period.
+pub(crate) fn is_quiet() -> bool {
+    QUIET_BYTES_LEFT.load(Ordering::Relaxed) > 0
+}
+
+/// Starts the next period, and returns whether the last one was quiet.
+pub(crate) fn end_period() -> bool {
+    QUIET_BYTES_LEFT.swap(QUIET_BYTES_MAX, Ordering::Relaxed) > 0
 }
 
 /// Waits while the allowance is used up.
