@@ -13,6 +13,7 @@
 //! Prices and thresholds are in [`kvorum_core::space`].
 
 pub(crate) mod alarm;
+pub(crate) mod caches;
 pub(crate) mod capacity;
 pub(crate) mod engine;
 pub(crate) mod flow_control;

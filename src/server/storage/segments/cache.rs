@@ -1,7 +1,8 @@
 //! Decompressed values, and blocks with small plain values, by the place where they are stored.
 //!
 //! A value enters when it is written, or when it is decompressed twice within a short time, so one long scan evicts
-//! nothing. The oldest value that has not been read since its last turn leaves first.
+//! nothing. The oldest value that has not been read since its last turn leaves first. [`ValueCache::age`] also removes
+//! the values that have been unused for long, although the cache is not full.
 //!
 //! A block enters when long ranges have read so many of its values one by one that reading all of it is cheaper. These
 //! misses are forgotten whenever their blocks exceed the capacity, so a range across a larger store caches little.
@@ -67,6 +68,8 @@ struct Table {
     /// The number of recent misses in each block, and the total size of these blocks.
     missed_blocks: HashMap<Place, usize>,
     missed_block_bytes: usize,
+    /// The number of calls of [`ValueCache::age`].
+    period: u32,
 }
 
 /// The result of looking for a plain value in its block.
@@ -83,6 +86,8 @@ struct Slot {
     value: Bytes,
     checksum: u32,
     is_used: bool,
+    /// The period of its last use.
+    period: u32,
 }
 
 /// The allocator rounds a size up by an eighth on average.
@@ -105,9 +110,7 @@ impl ValueCache {
     pub(super) fn get(&self, place: Place) -> Option<(Bytes, u32)> {
         let Slot { value, checksum, .. } = {
             let mut table = self.0.lock();
-            let slot = table.slots.get_mut(&place)?;
-            slot.is_used = true;
-            slot.clone()
+            table.use_slot(place)?.clone()
         };
         (crc32c::crc32c(&value) == checksum).then_some((value, checksum))
     }
@@ -115,8 +118,7 @@ impl ValueCache {
     /// Looks for `range` in the block at `place`, whose stored values have `block_len` bytes. Counts a miss.
     pub(super) fn find_in_block(&self, place: Place, block_len: usize, range: Range<usize>) -> BlockLookup {
         let mut table = self.0.lock();
-        if let Some(slot) = table.slots.get_mut(&place) {
-            slot.is_used = true;
+        if let Some(slot) = table.use_slot(place) {
             let value = slot.value.get(range).map(Bytes::copy_from_slice);
             return value.map_or(BlockLookup::ReadValue, BlockLookup::Hit);
         }
@@ -144,8 +146,9 @@ impl ValueCache {
     }
 
     pub(super) fn insert(&self, place: Place, value: Bytes) {
-        let slot = Slot { checksum: crc32c::crc32c(&value), value, is_used: false };
+        let checksum = crc32c::crc32c(&value);
         let mut table = self.0.lock();
+        let slot = Slot { checksum, value, is_used: false, period: table.period };
         table.bytes += cost(&slot.value);
         match table.slots.insert(place, slot) {
             Some(replaced) => table.bytes -= cost(&replaced.value),
@@ -153,9 +156,39 @@ impl ValueCache {
         }
         table.evict();
     }
+
+    /// Ends a period, and removes the values that have not been used in the last `periods`.
+    pub(super) fn age(&self, periods: u32) {
+        // The values are freed without the lock.
+        let _unused = self.0.lock().take_unused(periods);
+    }
 }
 
 impl Table {
+    fn use_slot(&mut self, place: Place) -> Option<&Slot> {
+        let slot = self.slots.get_mut(&place)?;
+        slot.is_used = true;
+        slot.period = self.period;
+        Some(slot)
+    }
+
+    fn take_unused(&mut self, periods: u32) -> Vec<Bytes> {
+        let ended = self.period;
+        self.period += 1;
+        let unused: Vec<_> = self
+            .slots
+            .extract_if(|_, slot| ended - slot.period >= periods)
+            .map(|(_, slot)| slot.value)
+            .collect();
+        if !unused.is_empty() {
+            self.bytes -= unused.iter().map(|value| cost(value)).sum::<usize>();
+            self.queue.retain(|place| self.slots.contains_key(place));
+            self.queue.shrink_to_fit();
+            self.slots.shrink_to_fit();
+        }
+        unused
+    }
+
     fn admits(&self, len: usize) -> bool {
         cost_of_len(len) <= self.capacity / 8
     }
@@ -248,6 +281,18 @@ mod tests {
                 (0..4 * blocks).map(|read| cache.find_in_block((1, read % blocks), VALUE.len(), 0..1));
             assert_eq!(lookups.filter(|lookup| *lookup == BlockLookup::ReadBlock).count(), expected);
         }
+    }
+
+    #[test]
+    fn only_a_value_that_is_unused_for_whole_periods_leaves() {
+        let cache = cache_of(10);
+        (0..2).for_each(|offset| cache.add_written((1, offset), VALUE));
+        let sizes = [(); 5].map(|()| {
+            assert!(cache.get((1, 0)).is_some());
+            cache.age(3);
+            cache.0.lock().bytes / cost(VALUE)
+        });
+        assert_eq!(sizes, [2, 2, 2, 1, 1]);
     }
 
     #[test]

@@ -90,6 +90,11 @@ impl Segments {
         self.directory.cache.reset(Some(bytes));
     }
 
+    /// Ends a period, and drops the cached values that have not been used in the last `periods`.
+    pub fn age_cache(&self, periods: u32) {
+        self.directory.cache.age(periods);
+    }
+
     pub fn clear_cache(&self) {
         self.directory.cache.reset(None);
     }

@@ -170,6 +170,11 @@ impl Wal {
         self.index.lock().cached_bytes as u64
     }
 
+    /// Frees the memory of the written entries up to `last`. They are read from the disk from now on.
+    pub fn uncache_through(&self, last: u64) {
+        self.index.lock().trim_tail_through(last);
+    }
+
     /// Returns the size and free space of the log's volume.
     pub fn space(&self) -> io::Result<Space> {
         self.fs.space(&self.directory)

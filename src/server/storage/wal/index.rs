@@ -245,7 +245,17 @@ impl Index {
 
     /// Moves the oldest entries of the tail into spans, until the tail fits its budget or they are not written yet.
     pub(super) fn trim_tail(&mut self) {
-        while self.cached_bytes > self.tail_bytes_max
+        self.trim_tail_while(|index| index.cached_bytes > index.tail_bytes_max);
+    }
+
+    /// Like [`Self::trim_tail`], for the entries up to `last`, whatever the budget.
+    pub(super) fn trim_tail_through(&mut self, last: u64) {
+        self.trim_tail_while(|index| index.tail_first <= last);
+        self.tail.shrink_to(2 * self.tail.len());
+    }
+
+    fn trim_tail_while(&mut self, is_due: impl Fn(&Self) -> bool) {
+        while is_due(self)
             && let Some(Slot { term, payload, extent: Some(extent) }) = self.tail.front()
         {
             let span = Span::new(self.tail_first, *term, payload.len(), *extent);

@@ -17,6 +17,7 @@ use crate::membership::promotion;
 use crate::repair::repairer::Repairer;
 use crate::repair::scrub::Scrubber;
 use crate::requests::submit::Submitter;
+use crate::resources::caches::age_caches;
 use crate::resources::monitor::CapacityMonitor;
 use crate::transport::twin;
 
@@ -126,6 +127,7 @@ impl Builder {
         };
         self.tasks.spawn(cleanup.run());
         self.tasks.spawn(self.flusher.clone().run(self.exit.clone()));
+        self.tasks.spawn(age_caches(self.engine.clone(), self.wal.clone()));
         self.tasks.spawn(parts.reclaimer.clone().run());
         self.tasks.spawn(retention.clone().limit_wal());
         self.tasks.spawn(retention.make_checkpoints());

@@ -201,6 +201,18 @@ fn small_entries_take_no_memory_beyond_the_cache_also_after_a_restart() {
 }
 
 #[test]
+fn uncached_entries_are_read_from_the_disk() {
+    let wal = Wal::open_on(Arc::new(Forgetful::default()), Path::new(FOLDER), Options::default()).unwrap().0;
+    write(&wal, (0..100).map(|index| entry(index, 1)).collect());
+    let before = wal.read(0..100, usize::MAX).unwrap();
+    wal.uncache_through(89);
+    assert_eq!([89, 90].map(|first| wal.locate(first..100, usize::MAX).is_cached()), [false, true]);
+    wal.uncache_through(99);
+    assert_eq!(wal.cached_bytes(), 0);
+    assert_eq!(wal.read(0..100, usize::MAX).unwrap(), before);
+}
+
+#[test]
 fn the_index_of_a_log_of_100_gib_takes_less_than_8_mib() {
     const ENTRY_BYTES: u64 = 32 << 10;
     let payload = Bytes::from(vec![0; ENTRY_BYTES as usize - 100]);
