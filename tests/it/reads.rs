@@ -153,7 +153,7 @@ fn a_response_that_cannot_stream_is_refused_only_if_it_cannot_fit() {
             kv.txn(txn([read("k")])).await.err(),
             kv.txn(txn(vec![read("k00"); 20])).await.err(),
             kv.txn(txn([read("k"), Request::RequestDeleteRange(delete_all(false))])).await.err(),
-            kv.delete_range(delete_all(true)).await.err(),
+            kv.txn(txn([Request::RequestDeleteRange(delete_all(true))])).await.err(),
         ] {
             let error = error.expect("the request is refused");
             assert_eq!(error.code(), Code::ResourceExhausted);
@@ -298,8 +298,28 @@ fn a_json_response_that_fails_midway_is_aborted() {
 fn nothing_is_refused_without_a_memory_limit() {
     kvorum_test(LIMIT, async |ctx| {
         let (_member, mut kv) = start_filled(ctx, -1).await;
-        let deleted = kv.delete_range(delete_all(true)).await.unwrap().into_inner();
-        assert!(deleted.prev_kvs.into_iter().map(|kv| kv.value).eq((0..KEYS).map(value)));
+        let deleted = kv.txn(txn([Request::RequestDeleteRange(delete_all(true))])).await.unwrap();
+        assert!(deleted.get_ref().encoded_len() > 10_000_000);
+    });
+}
+
+#[test]
+fn a_delete_streams_its_previous_values_across_a_compaction() {
+    kvorum_test(LIMIT, async |ctx| {
+        let (member, mut kv) = start_filled(ctx, 128 << 20).await;
+        let before = kv.range(prefix_request("k")).await.unwrap().into_inner();
+        let mut request = json_prefix("k");
+        request["prev_kv"] = true.into();
+        let gateway = Gateway::new(&member.client_url);
+        let stalled = gateway.send(Method::POST, "/v3/kv/deleterange", request).await.into_body();
+
+        let header = kv.range(prefix_request("k")).await.unwrap().into_inner().header;
+        let revision = header.unwrap().revision;
+        kv.compact(pb::CompactionRequest { revision, physical: true }).await.unwrap();
+        member.client().defragment().await.unwrap();
+
+        let expected = pb::DeleteRangeResponse { header, deleted: KEYS as i64, prev_kvs: before.kvs };
+        assert!(stalled.collect().await.unwrap().to_bytes() == to_json("DeleteRangeResponse", &expected));
     });
 }
 

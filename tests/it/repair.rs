@@ -228,6 +228,25 @@ fn a_value_that_no_member_has_costs_only_its_key() {
 }
 
 #[test]
+fn a_large_delete_names_its_revision_before_it_sends_a_part_of_a_damaged_response() {
+    kvorum_test(LIMIT, async |ctx| {
+        let cluster = cluster(ctx, 1, NO_SCRUB).await;
+        let member = &cluster.members[0];
+        cluster.put("!first", &"large ".repeat(200_000)).await;
+        damage_value(member, VALUES[2]);
+        let revision = cluster.put("!second", &"large ".repeat(200_000)).await + 1;
+
+        let mut etcdctl = Command::new(kvorum_testkit::tools::tool("etcdctl"));
+        etcdctl.args(["--endpoints", &member.client_url, "del", "--prev-kv", "!", "3"]);
+        let error = String::from_utf8(etcdctl.output().unwrap().stderr).unwrap();
+        assert!(
+            error.contains(&format!("the write was applied at revision {revision}, but a value")),
+            "{error}"
+        );
+    });
+}
+
+#[test]
 fn a_committed_write_waits_for_its_value_until_a_recovery_drops_it() {
     kvorum_test(LIMIT, async |ctx| {
         let mut cluster = cluster(ctx, 1, NO_SCRUB).await;

@@ -66,8 +66,10 @@ async fn request(server: &Server) {
         48..52 => {
             let delete = DeleteOp { range: KeyRange::One(random_key()), prev_kv: true };
             let response = server.raft.propose(Command::DeleteRange(delete)).await;
-            if let Ok(Outcome::DeleteRange(result)) = response.map(|proposed| proposed.outcome) {
-                world(|world| world.history.check_previous(result.revision, &result.prev_kvs));
+            if let Ok(Outcome::DeleteRange(result)) = response.map(|proposed| proposed.outcome)
+                && let Ok(previous) = kvorum_state::mvcc::Entry::load(&result.previous)
+            {
+                world(|world| world.history.check_previous(result.revision, &previous));
             }
         }
         52..82 => read(server).await,

@@ -95,7 +95,6 @@ impl Applier {
     pub fn reads_values(&self, command: &Command, is_awaited: IsAwaited<'_>) -> bool {
         match command.without_identity() {
             Command::Put(op) => op.reads_value(is_awaited),
-            Command::DeleteRange(op) => op.prev_kv && is_awaited(),
             Command::Txn(op) => self.state.store().txn_reads_values(op, is_awaited),
             _ => false,
         }
@@ -106,7 +105,6 @@ impl Applier {
         let mut reads = QuickReads::new(self.state.store(), &self.checked, is_awaited);
         match command.without_identity() {
             Command::Put(op) => reads.put(op),
-            Command::DeleteRange(op) => reads.delete(op),
             Command::Txn(op) => reads.txn(op),
             _ => true,
         }
@@ -267,7 +265,7 @@ impl Applier {
                 Ok(Outcome::Put(txn.put(&op, is_awaited)?))
             }),
             Command::DeleteRange(op) => {
-                self.write(|txn| Ok(Outcome::DeleteRange(txn.delete(&op, is_awaited)?)))
+                self.write(|txn| Ok(Outcome::DeleteRange(txn.plan_delete(&op, is_awaited))))
             }
             Command::Txn(op) => self.write(|txn| Ok(Outcome::Txn(txn.txn(&op, &self.state, is_awaited)?))),
             Command::Lease(command) => self.execute_lease(index, term, command),

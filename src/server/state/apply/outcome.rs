@@ -5,7 +5,7 @@ use kvorum_core::types::{LeaseId, Revision};
 
 use crate::auth::AuthError;
 use crate::import::Import;
-use crate::mvcc::{self, DeleteResult, PutResult, TxnResult};
+use crate::mvcc::{self, PlannedDelete, PutResult, TxnResult};
 use crate::standby;
 
 /// The answer of the replicated state; the same on every member, but that what a write read may be left out where
@@ -13,7 +13,7 @@ use crate::standby;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
     Put(PutResult),
-    DeleteRange(DeleteResult),
+    DeleteRange(PlannedDelete),
     Txn(TxnResult),
     /// The store's revision when the compaction was decided.
     Compact {

@@ -92,7 +92,8 @@ fn a_put_and_a_delete_are_read_back_at_each_revision() {
     let deleted = log.apply(Command::DeleteRange(DeleteOp { range: all(), prev_kv: true }));
     assert_eq!(deleted.events[0].kind, EventKind::Delete);
     let Ok(Outcome::DeleteRange(result)) = deleted.outcome else { panic!("{deleted:?}") };
-    assert_eq!((result.deleted, result.prev_kvs[0].value.as_ref()), (1, &b"2"[..]));
+    let previous = crate::mvcc::Entry::load(&result.previous).unwrap();
+    assert_eq!((result.deleted, previous[0].value.as_ref()), (1, &b"2"[..]));
     let store = log.applier.state().store().clone();
     let at = |revision| store.range(&RangeOp { revision: Revision(revision), ..everything() }).map(|r| r.kvs);
     assert_eq!(at(3).unwrap()[0].value.as_ref(), b"2");

@@ -234,11 +234,19 @@ impl Block {
 
     /// Reads the live values as they are stored, and fails if one does not match its checksum.
     pub(super) fn verify(&self, dead: &[u32], bases: &mut VerifiedBases) -> io::Result<()> {
-        let Source::Disk(values) = self.read_all()?.0 else { return Ok(()) };
-        self.live_heads(dead)
-            .map(|(_, head)| ValueRef::of(&head))
-            .filter(|value| value.len > 0)
-            .try_for_each(|value| values.verify_with_base(value.range(), value.checksum, bases))
+        self.verify_values(self.live_heads(dead).map(|(_, head)| ValueRef::of(&head)), bases)
+    }
+
+    /// Like [`Self::verify`], for some values.
+    pub(super) fn verify_values(
+        &self,
+        references: impl Iterator<Item = ValueRef>,
+        bases: &mut VerifiedBases,
+    ) -> io::Result<()> {
+        let references: Vec<_> = references.filter(|value| value.len > 0).collect();
+        let span = references.iter().map(|value| value.range()).reduce(hull).unwrap_or_default();
+        let Source::Disk(values) = self.read(span, true)?.0 else { return Ok(()) };
+        references.iter().try_for_each(|value| values.verify_with_base(value.range(), value.checksum, bases))
     }
 
     /// Returns the live records with their values.
@@ -249,6 +257,11 @@ impl Block {
         }
         Ok(out.into())
     }
+}
+
+/// Returns the shortest range that contains both.
+pub(super) fn hull(a: Range<usize>, b: Range<usize>) -> Range<usize> {
+    a.start.min(b.start)..a.end.max(b.end)
 }
 
 fn find_frame(frames: Option<&Frames>, offset: usize) -> Option<&[u8]> {

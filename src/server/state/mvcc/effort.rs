@@ -93,7 +93,7 @@ impl<'a> QuickReads<'a> {
         if op.ignore_value { self.can_decide(&key()) } else { !op.prev_kv || self.can_return(&key()) }
     }
 
-    pub(crate) fn delete(&mut self, op: &DeleteOp) -> bool {
+    fn delete(&mut self, op: &DeleteOp) -> bool {
         !op.prev_kv || self.can_return(&op.range)
     }
 

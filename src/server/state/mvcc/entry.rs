@@ -8,15 +8,17 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
-use kvorum_storage::segments::RecentBases;
+use kvorum_storage::segments::{RecentBases, VerifiedBases};
 
-use super::block::{Block, ValueRef};
+use super::block::{Block, ValueRef, hull};
 use super::error::Error;
 use super::op::{Event, EventKind, KeyValue};
 use super::record::{Fields, Record, fields, parse};
 
 /// A read of this many entries may cache the blocks of its scattered values.
 const LONG_READ_ENTRIES_MIN: usize = 64;
+/// A verification sorts this many entries at a time, which bounds its memory.
+const SORTED_ENTRIES_MAX: usize = 32 << 10;
 
 /// One version of one key.
 #[derive(Clone)]
@@ -30,6 +32,16 @@ impl std::fmt::Debug for Entry {
         self.head().fmt(f)
     }
 }
+
+/// Compares the values by their checksums.
+impl PartialEq for Entry {
+    fn eq(&self, other: &Self) -> bool {
+        let identity = |entry: &Self| (entry.head(), ValueRef::of(&entry.record()).checksum());
+        identity(self) == identity(other)
+    }
+}
+
+impl Eq for Entry {}
 
 impl Entry {
     pub(super) fn record(&self) -> Record<'_> {
@@ -84,6 +96,22 @@ impl Entry {
         entries.iter().map(load).collect()
     }
 
+    /// Checks the stored bytes of the values, without decompressing them. It reads them in the order in which they were
+    /// written, so it costs much less than [`Entry::load`]. May wait for the disk.
+    pub fn verify(entries: &[Entry]) -> Result<(), Error> {
+        let mut bases = VerifiedBases::default();
+        for entries in entries.chunks(SORTED_ENTRIES_MAX) {
+            let mut sorted: Vec<&Entry> = entries.iter().collect();
+            sorted.sort_by_cached_key(|entry| entry.record().stamp);
+            for run in sorted.chunk_by(|a, b| Arc::ptr_eq(&a.block, &b.block)) {
+                run[0]
+                    .block
+                    .verify_values(run.iter().map(|entry| ValueRef::of(&entry.record())), &mut bases)?;
+            }
+        }
+        Ok(())
+    }
+
     /// Reads the value without the cache, which may evict it at any time.
     pub(super) fn load_stored(&self, may_block: bool) -> io::Result<KeyValue> {
         let reference = ValueRef::of(&self.record());
@@ -131,6 +159,6 @@ fn dense_span(run: &[Entry]) -> Option<Range<usize>> {
         .map(|entry| ValueRef::of(&entry.record()).range())
         .filter(|range| !range.is_empty())
         .inspect(|range| wanted += range.len())
-        .reduce(|a, b| a.start.min(b.start)..a.end.max(b.end))?;
+        .reduce(hull)?;
     (span.len() <= 2 * wanted).then_some(span)
 }

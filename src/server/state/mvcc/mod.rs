@@ -68,7 +68,7 @@ pub(crate) use repair::list_values;
 pub use repair::{FoundRecords, RecordId, Records};
 pub(crate) use rewrite::{ChunkUsage, SegmentUsage};
 pub use store::Store;
-pub use write_txn::{IsAwaited, Leases};
+pub use write_txn::{IsAwaited, Leases, PlannedDelete};
 pub(crate) use write_txn::{LeaseChange, WriteTxn};
 
 pub use op::{

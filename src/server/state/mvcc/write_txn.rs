@@ -39,6 +39,14 @@ pub trait Leases {
 /// from member to member, and be asked before each part of the answer that costs time and memory.
 pub type IsAwaited<'a> = &'a dyn Fn() -> bool;
 
+/// The result of a delete before its previous values are read.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PlannedDelete {
+    pub revision: Revision,
+    pub deleted: i64,
+    pub previous: Vec<Entry>,
+}
+
 /// A key that moves between leases. ID 0 means no lease.
 pub(crate) struct LeaseChange {
     pub(crate) key: Bytes,
@@ -233,8 +241,18 @@ impl<'a> WriteTxn<'a> {
         Ok(View::load(self, &[entry])?.pop())
     }
 
-    /// The previous values are left out unless somebody waits for them.
+    /// Like [`WriteTxn::plan_delete`], but reads the previous values.
     pub(crate) fn delete(&mut self, op: &DeleteOp, is_awaited: IsAwaited<'_>) -> Result<DeleteResult, Error> {
+        let PlannedDelete { revision, deleted, mut previous } = self.plan_delete(op, is_awaited);
+        if !self.fits_response(previous.iter().map(data_len)) {
+            previous.clear();
+        }
+        let read = self.unlocked(|| Entry::load(&previous));
+        Ok(DeleteResult { revision, deleted, prev_kvs: self.for_response(read)? })
+    }
+
+    /// Deletes a range without reading a value. The previous entries are left out unless a client waits for them.
+    pub(crate) fn plan_delete(&mut self, op: &DeleteOp, is_awaited: IsAwaited<'_>) -> PlannedDelete {
         let (seen, mut places) = (self.revision(), Vec::new());
         let (mut deleted, mut previous) = (0, Vec::new());
         let mut after: Option<Box<[u8]>> = None;
@@ -249,12 +267,8 @@ impl<'a> WriteTxn<'a> {
             deleted += places.len() as i64;
             places.drain(..).for_each(|place| self.delete_at(place));
             if after.is_none() {
-                if !self.fits_response(previous.iter().map(data_len)) {
-                    previous.clear();
-                }
-                let read = self.unlocked(|| Entry::load(&previous));
-                let prev_kvs = self.for_response(read)?;
-                return Ok(DeleteResult { revision: self.revision(), deleted, prev_kvs });
+                previous.shrink_to_fit();
+                return PlannedDelete { revision: self.revision(), deleted, previous };
             }
             self.end_slice();
         }

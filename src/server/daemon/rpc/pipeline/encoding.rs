@@ -69,6 +69,13 @@ pub(in crate::rpc) fn unary_from_frames<A: Default>(frames: Frames) -> Response<
     response
 }
 
+/// Like [`unary_from_frames`], for the response to a write. The audit log records what `summary` says of it.
+pub(in crate::rpc) fn summarized_frames<A: Default + 'static>(summary: &A, frames: Frames) -> Response<A> {
+    let mut response = unary_from_frames(frames);
+    response.extensions_mut().insert(Outcome::of(summary));
+    response
+}
+
 /// Returns a response that is encoded on the blocking pool if it is large. It holds `reservation` until it is sent.
 pub(in crate::rpc) fn offload_if_large<A: Message + Default + 'static>(
     message: A,

@@ -6,12 +6,13 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use futures::{Stream, StreamExt, stream};
+use futures::{Stream, StreamExt, TryStreamExt, stream};
 use kvorum_core::types::Revision;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_state::apply::{Command, Outcome};
 use kvorum_state::mvcc::{
-    self, Entry, KeyRange, Op, PlannedRange, RangeOp, SortTarget, Store, TxnOp, TxnResult,
+    self, DeleteResult, Entry, KeyRange, Op, PlannedDelete, PlannedRange, RangeOp, SortTarget, Store, TxnOp,
+    TxnResult,
 };
 use kvorum_telemetry::metrics::Metrics;
 use prost::Message;
@@ -26,7 +27,7 @@ use crate::rpc::limits::reads::{Frames, LazyMessage, Plan, Reads, Reservation, S
 use crate::rpc::limits::shares::Line;
 use crate::rpc::pipeline::admission::Kind;
 use crate::rpc::pipeline::dispatch::Call;
-use crate::rpc::pipeline::encoding::{Outgoing, offload_if_large, unary_from_frames};
+use crate::rpc::pipeline::encoding::{Outgoing, offload_if_large, summarized_frames, unary_from_frames};
 use crate::rpc::wire::header::Headers;
 use crate::rpc::wire::{parse, responses, status};
 
@@ -68,7 +69,7 @@ impl Kv {
         let started = Instant::now();
         let planned = self.try_plan(&op, true, started)?;
         if let Some(result) =
-            planned.as_ref().filter(|planned| is_small(planned)).and_then(PlannedRange::load_cached)
+            planned.as_ref().filter(|planned| is_small(&planned.entries)).and_then(PlannedRange::load_cached)
         {
             self.record_range(true, started);
             return Ok(responses::range(self.headers.at(result.revision), result).into());
@@ -128,20 +129,40 @@ impl Kv {
         call: Call<pb::DeleteRangeRequest>,
     ) -> Result<Response<pb::DeleteRangeResponse>, Status> {
         let op = parse::delete_range(call.message).map_err(status::of_invalid)?;
-        let reservation = if op.prev_kv {
-            Some(self.admit(call.caller.line(), Op::Delete(op.clone())).await?)
-        } else {
-            None
+        let Outcome::DeleteRange(planned) =
+            self.consensus.propose(&call.caller, Command::DeleteRange(op)).await?
+        else {
+            return Err(wrong_outcome("delete range"));
         };
-        match self.consensus.propose(&call.caller, Command::DeleteRange(op)).await? {
-            Outcome::DeleteRange(result) => offload_if_large(
-                responses::delete_range(self.headers.at(result.revision), result),
-                reservation,
-            ),
-            Outcome::ResponseUnreadable { revision } => Err(status::applied_with_damaged_response(revision)),
-            Outcome::ResponseTooLarge { revision } => Err(status::applied_without_response(revision)),
-            _ => Err(wrong_outcome("delete range")),
+        let PlannedDelete { revision, deleted, .. } = planned;
+        let header = self.headers.at(revision);
+        if is_small(&planned.previous)
+            && let Some(prev_kvs) = Entry::load_cached(&planned.previous)
+        {
+            return Ok(responses::delete_range(header, DeleteResult { revision, deleted, prev_kvs }).into());
         }
+        let summary = pb::DeleteRangeResponse { header, deleted, prev_kvs: Vec::new() };
+        let applied = move |error| status::applied_but(revision, &error);
+        let frames =
+            Box::pin(self.send_deleted(call.caller.line(), header, planned)).await.map_err(applied)?;
+        Ok(summarized_frames(&summary, frames.map_err(applied).boxed()))
+    }
+
+    /// Streams the previous values of a delete. It verifies them first, because etcd's client does not show the error of a
+    /// message that breaks off.
+    async fn send_deleted(
+        &self,
+        line: Line,
+        header: Option<pb::ResponseHeader>,
+        planned: PlannedDelete,
+    ) -> Result<Frames, Status> {
+        let reads = self.reads.in_line(line);
+        let verify = move || {
+            Entry::verify(&planned.previous).map_err(status::of_store)?;
+            LazyMessage::delete(header, planned)
+        };
+        let message = reads.load(verify).await?;
+        Ok(reads.send_when_free(message).await)
     }
 
     pub(super) async fn txn(
@@ -293,9 +314,9 @@ impl Kv {
     }
 }
 
-/// Returns whether a range can be encoded in one go.
-fn is_small(planned: &PlannedRange) -> bool {
-    planned.entries.iter().map(Entry::stored_len).try_fold(SMALL_BYTES, usize::checked_sub).is_some()
+/// Returns whether the entries can be encoded in one go.
+fn is_small(entries: &[Entry]) -> bool {
+    entries.iter().map(Entry::stored_len).try_fold(SMALL_BYTES, usize::checked_sub).is_some()
 }
 
 fn returns_unlimited_range(txn: &TxnOp) -> bool {

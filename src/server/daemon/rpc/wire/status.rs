@@ -124,6 +124,18 @@ pub(in crate::rpc) fn applied_without_response(revision: kvorum_core::types::Rev
     ))
 }
 
+/// Replaces the error of a response whose write has been applied, so that no client repeats the write.
+pub(in crate::rpc) fn applied_but(revision: kvorum_core::types::Revision, error: &Status) -> Status {
+    if RefusalCause::of(error) == Some(RefusalCause::Repairing) {
+        return applied_with_damaged_response(revision);
+    }
+    RefusalCause::AppliedWithoutResponse.status(format!(
+        "kvorum: the write was applied at revision {revision}, but its response could not be sent: {}; do not repeat the \
+         write",
+        error.message().trim_start_matches("kvorum: ")
+    ))
+}
+
 pub(in crate::rpc) fn applied_with_damaged_response(revision: kvorum_core::types::Revision) -> Status {
     RefusalCause::AppliedButDamaged.status(format!(
         "kvorum: the write was applied at revision {revision}, but a value for its response is damaged on this \

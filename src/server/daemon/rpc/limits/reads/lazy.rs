@@ -14,7 +14,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_state::mvcc::{Entry, KeyValue, PlannedRange};
+use kvorum_state::mvcc::{Entry, KeyValue, PlannedDelete, PlannedRange};
 use kvorum_state::watch::{PlannedEvent, Told};
 use prost::encoding::{WireType, encode_key, encode_varint, message};
 use prost::{Message, length_delimiter_len};
@@ -25,6 +25,8 @@ use crate::rpc::wire::responses;
 
 /// `RangeResponse.kvs`
 const KVS_TAG: u32 = 2;
+/// `DeleteRangeResponse.prev_kvs`
+const PREV_KVS_TAG: u32 = 3;
 /// `RangeStreamResponse.range_response`
 const RANGE_RESPONSE_TAG: u32 = 1;
 /// `WatchResponse.events`
@@ -45,7 +47,7 @@ pub(in crate::rpc) struct LazyMessage {
 }
 
 enum Items {
-    KeyValues(PlannedRange),
+    KeyValues { tag: u32, planned: PlannedRange },
     Events(Vec<PlannedEvent>),
 }
 
@@ -73,7 +75,21 @@ impl LazyMessage {
             encode_varint(length as u64, &mut before);
         }
         before.extend(head);
-        Ok(LazyMessage { before, items: Items::KeyValues(planned), after, pause: None })
+        Ok(LazyMessage { before, items: Items::KeyValues { tag: KVS_TAG, planned }, after, pause: None })
+    }
+
+    /// Returns a `DeleteRangeResponse`.
+    pub(in crate::rpc) fn delete(
+        header: Option<pb::ResponseHeader>,
+        PlannedDelete { revision, deleted, previous }: PlannedDelete,
+    ) -> Result<Self, Status> {
+        let head = pb::DeleteRangeResponse { header, deleted, prev_kvs: Vec::new() };
+        let planned =
+            PlannedRange { revision, entries: previous, count: deleted, more: false, keys_only: false };
+        let mut before = length_prefix(head.encoded_len() + kvs_len(&planned))?.to_vec();
+        head.encode_raw(&mut before);
+        let items = Items::KeyValues { tag: PREV_KVS_TAG, planned };
+        Ok(LazyMessage { before, items, after: Vec::new(), pause: None })
     }
 
     /// Returns `head` with the events, in fragments of at least one event that stay below `bytes_max` if they can.
@@ -107,14 +123,14 @@ impl LazyMessage {
 
     pub(super) fn item_count(&self) -> usize {
         match &self.items {
-            Items::KeyValues(planned) => planned.entries.len(),
+            Items::KeyValues { planned, .. } => planned.entries.len(),
             Items::Events(events) => events.len(),
         }
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
         match &self.items {
-            Items::KeyValues(planned) => size_of_val(&planned.entries[..]),
+            Items::KeyValues { planned, .. } => size_of_val(&planned.entries[..]),
             Items::Events(events) => size_of_val(&events[..]),
         }
     }
@@ -124,7 +140,7 @@ impl LazyMessage {
         let mut piece = Piece { items: start..start, bytes: if start == 0 { self.before.len() } else { 0 } };
         for index in start..self.item_count() {
             let bytes = match &self.items {
-                Items::KeyValues(planned) => kv_len(planned, &planned.entries[index]),
+                Items::KeyValues { planned, .. } => kv_len(planned, &planned.entries[index]),
                 Items::Events(events) => event_len(&events[index]),
             };
             if index > start && piece.bytes + bytes > bytes_max {
@@ -148,11 +164,11 @@ impl LazyMessage {
             out.extend(&self.before);
         }
         match &self.items {
-            Items::KeyValues(planned) => {
+            Items::KeyValues { tag, planned } => {
                 let entries = &planned.entries[piece.items.clone()];
                 let heads = || entries.iter().map(|entry| planned.head(entry)).collect();
                 for kv in if planned.keys_only { heads() } else { read(entries)? } {
-                    message::encode(KVS_TAG, &responses::key_value(kv), &mut out);
+                    message::encode(*tag, &responses::key_value(kv), &mut out);
                 }
             }
             Items::Events(events) => {

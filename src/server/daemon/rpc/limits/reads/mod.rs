@@ -1,6 +1,6 @@
 //! Bounds the memory of responses, and keeps long scans and disk reads off the API threads.
 //!
-//! A range or a watch response is first planned: its entries are found, but its values are not read (`lazy`). It
+//! The response to a range, a delete or a watch is first planned: its entries are found, but its values are not read (`lazy`). It
 //! is then loaded piece by piece as the client receives it (`transfer`). Plans, large values and responses that
 //! must be built in memory take their bytes from a `budget`.
 
@@ -171,6 +171,12 @@ impl Reads {
     /// Sends a plan that is too small to be counted.
     pub(in crate::rpc) fn send(self: &Arc<Self>, messages: Vec<LazyMessage>) -> Frames {
         transfer::send_lazy(Arc::clone(self), messages, Reservation::default())
+    }
+
+    /// Sends a plan that cannot be made again. It exists while it waits for its memory.
+    pub(in crate::rpc) async fn send_when_free(self: Arc<Self>, message: LazyMessage) -> Frames {
+        let reservation = self.responses.reserve_for(self.line, message.memory_bytes()).await;
+        transfer::send_lazy(self, vec![message], reservation)
     }
 
     /// Runs a long search and sends its plan. If `reservation` is empty and the plan does not fit, the plan is

@@ -85,7 +85,7 @@ table! {
         TooManyElements: Lasts(Code::ResourceExhausted), None, "A request has more operations than the whole budget";
         ResponseTooLarge: Lasts(Code::ResourceExhausted), None, "A response that cannot stream exceeds its budget";
         JsonRequestTooLarge: Lasts(Code::ResourceExhausted), None, "A JSON request exceeds twice the size limit of a message";
-        AppliedWithoutResponse: Lasts(Code::Internal), None, "A write was applied, but its response has outgrown the budget";
+        AppliedWithoutResponse: Lasts(Code::Internal), None, "A write was applied, but its response has outgrown the budget or has stalled";
         SnapshotNotRead: Lasts(Code::DeadlineExceeded), None, "The client has not read its snapshot for 60 s";
         NestedTooDeeply: Lasts(Code::InvalidArgument), None, "Transactions are nested over 49 levels deep";
 
