@@ -186,3 +186,23 @@ fn defragment_shrinks_the_files_and_db_size_reports_their_plain_size() {
         assert_eq!(member.client().hash_kv(Default::default()).await.unwrap().hash, hash);
     });
 }
+
+#[test]
+fn a_sole_member_compresses_its_wal_and_replays_it() {
+    kvorum_test(LIMIT, async |ctx| {
+        let mut cluster =
+            Cluster::start_new(ctx, ClusterConfig { members: 1, ..ClusterConfig::default() }).await;
+        cluster.members[0].wait_for_level(kvorum_core::feature::FeatureLevel::LATEST).await;
+        let value = r#"{"name":"SETTING","value":"the same in each container"},"#.repeat(250);
+        for key in 0..20 {
+            cluster.put(&key.to_string(), &value).await;
+        }
+        let metrics = cluster.members[0].client().http_get("/metrics").await.unwrap().text().to_string();
+        let written = metrics.lines().find_map(|line| line.strip_prefix("etcd_disk_wal_write_bytes_total "));
+        assert!(written.unwrap().parse::<usize>().unwrap() < 10 * value.len(), "{written:?}");
+
+        cluster.members[0].kill();
+        cluster.start().await;
+        assert_eq!(range(&cluster.client(), &range_request("19")).await.kvs[0].value, value);
+    });
+}

@@ -171,7 +171,7 @@ pub(crate) enum Packing {
 
 impl Packing {
     /// A sole member does not pack. It has no peer traffic to save, and its segments store most updates as deltas, which
-    /// have no use for the proposer's frame.
+    /// have no use for the proposer's frame. Its WAL compresses the values more cheaply.
     pub(crate) fn choose(state: &State) -> Self {
         if state.feature_level() >= PACKED_LEVEL && state.members().iter().count() > 1 {
             Self::Packed
@@ -258,7 +258,7 @@ pub(crate) fn raised_level(payload: &Payload) -> io::Result<Option<FeatureLevel>
     }
 }
 
-/// Returns the values in an encoded payload that the WAL compresses below [`PACKED_LEVEL`], as slices of it.
+/// Returns the values in an encoded payload that the WAL compresses, as slices of it. A packed proposal has none.
 pub(crate) fn compressible_values(payload: &Bytes) -> Vec<Bytes> {
     match payload.first() {
         Some(&PROPOSAL) if payload.len() >= COMPRESSED_ENTRY_BYTES_MIN => large_values(&payload.slice(1..)),

@@ -21,7 +21,9 @@ use zstd::zstd_safe::{self, CCtx, DCtx};
 pub const PLAIN_BYTES_MAX: usize = 4 << 20;
 /// The fastest level that has entropy coding.
 const LEVEL: i32 = 1;
-/// At that level, zstd indexes only this much of a base. The next level is as fast for a delta, and covers any base.
+/// For bytes that are stored only for minutes. It saves a third of a Pod instead of two thirds, in less than a third of the time.
+const QUICK_LEVEL: i32 = -20;
+/// At [`LEVEL`], zstd indexes only this much of a base. The next level is as fast for a delta, and covers any base.
 const INDEXED_BASE_BYTES: usize = 128 << 10;
 /// Compression must save this much, and an eighth of the value, to pay for its headers and for slower reads.
 const SAVED_BYTES_MIN: usize = 32;
@@ -96,10 +98,13 @@ fn count_distinct(bytes: impl Iterator<Item = u8>) -> usize {
 /// Returns a frame that holds `value`, unless that saves too little. The frame may refer to `base`, which is empty or
 /// passes [`can_be_base`].
 pub fn compress(value: &[u8], base: &[u8]) -> Option<Vec<u8>> {
+    compress_at(if base.len() > INDEXED_BASE_BYTES { LEVEL + 1 } else { LEVEL }, value, base)
+}
+
+fn compress_at(level: i32, value: &[u8], base: &[u8]) -> Option<Vec<u8>> {
     if value.len() > PLAIN_BYTES_MAX || looks_random(value) || looks_like_encoded_gzip(value) {
         return None;
     }
-    let level = if base.len() > INDEXED_BASE_BYTES { LEVEL + 1 } else { LEVEL };
     let mut frame = Vec::with_capacity(zstd_safe::compress_bound(value.len()));
     with_context(&COMPRESSORS, |context| context.compress_using_dict(&mut frame, value, base, level).ok())?;
     saves_enough(&frame, value).then_some(frame)
@@ -127,6 +132,18 @@ fn append_decompressed(frame: &[u8], base: &[u8], len: usize, out: &mut Vec<u8>)
 /// Compresses each of `values`, which are slices of `data` in ascending order. Other slices are ignored. Returns `None`
 /// if no value shrinks.
 pub fn pack<'a>(data: &'a [u8], values: impl IntoIterator<Item = &'a [u8]>) -> Option<Vec<u8>> {
+    pack_at(LEVEL, data, values)
+}
+
+/// Like [`pack`], for frames that no peer or segment takes over.
+pub(crate) fn pack_quickly<'a>(
+    data: &'a [u8],
+    values: impl IntoIterator<Item = &'a [u8]>,
+) -> Option<Vec<u8>> {
+    pack_at(QUICK_LEVEL, data, values)
+}
+
+fn pack_at<'a>(level: i32, data: &'a [u8], values: impl IntoIterator<Item = &'a [u8]>) -> Option<Vec<u8>> {
     if data.len() > PLAIN_BYTES_MAX {
         return None;
     }
@@ -134,7 +151,7 @@ pub fn pack<'a>(data: &'a [u8], values: impl IntoIterator<Item = &'a [u8]>) -> O
     for value in values {
         let start = value.as_ptr().addr().wrapping_sub(data.as_ptr().addr());
         let is_next = (done..=data.len()).contains(&start) && value.len() <= data.len() - start;
-        if is_next && let Some(frame) = compress(value, &[]) {
+        if is_next && let Some(frame) = compress_at(level, value, &[]) {
             put_part(&mut packed, start - done, &data[done..start]);
             put_part(&mut packed, value.len(), &frame);
             done = start + value.len();

@@ -64,7 +64,7 @@ use crate::types::{
 const YIELD_ENTRIES: usize = 128;
 /// The WAL size is checked this many times per budget of applied bytes.
 const SIZE_CHECKS_PER_BUDGET: u64 = 64;
-/// A sole member's entries are not compressed, so it limits its WAL with earlier checkpoints.
+/// A sole member's entries are compressed only lightly, so it limits its WAL with earlier checkpoints.
 const SOLE_CHECKPOINT_BYTES_MAX: u64 = 64 << 20;
 /// The index is measured this many times per memory limit of applied bytes. An entry can add 32 times its size.
 const INDEX_CHECKS_PER_LIMIT: u64 = 1024;

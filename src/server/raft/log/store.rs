@@ -401,12 +401,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             if level >= WATERMARK_LEVEL {
                 self.wal.upgrade();
             }
-            // From that level on, the proposer decides.
-            self.wal.start_compressing(if level < codec::PACKED_LEVEL {
-                codec::compressible_values
-            } else {
-                |_| Vec::new()
-            });
+            self.wal.start_compressing(codec::compressible_values);
         }
         let last = match records.last() {
             Some(Record::Entry(last)) => last.index,

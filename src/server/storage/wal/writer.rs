@@ -239,7 +239,7 @@ impl Writer {
             let start = base + batch.len() as u64;
             current.segment.greatest = current.segment.greatest.max(Some(entry.index));
             let values = find_values.map(|find| find(&entry.payload)).unwrap_or_default();
-            let packed = compression::pack(&entry.payload, values.iter().map(|value| &value[..]));
+            let packed = compression::pack_quickly(&entry.payload, values.iter().map(|value| &value[..]));
             saved_bytes += packed.as_ref().map_or(0, |packed| entry.payload.len() - packed.len()) as u64;
             header.push_entry(&mut batch, base, entry, packed.as_deref());
             let extent = Extent { sequence: header.sequence, start, end: base + batch.len() as u64 };
