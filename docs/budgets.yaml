@@ -2,7 +2,7 @@
 # Words are counted as by `wc -w`. Generated pages and blocks, develop/ and decisions/ do not count.
 
 # The sum of `pages`. Lower it with each budget that you lower, and never raise it.
-total: 70503
+total: 66518
 
 # The features of 0.8 may add pages or raise budgets by this many words in all.
 allowance: 4700
@@ -16,15 +16,13 @@ features:
   fix/quorum-on-kubernetes.md: 10
   kubernetes/without-volumes.md: 552
   move/convert.md: 15
-  operate/sizing.md: 17
   operate/tracing.md: 200
   operate/upgrade.md: 36
   reference/permissions.md: 31
-  start/on-kubernetes.md: 11
 
 # If you rewrite a page, lower its budget. If you move text to another page, move its words too.
 pages:
-  README.md: 191
+  README.md: 181
   SUMMARY.md: 411
   backups/archive.md: 800
   backups/back-up.md: 1200
@@ -75,10 +73,10 @@ pages:
   move/migrate.md: 2361
   move/standby.md: 962
   move/switch.md: 3578
-  operate/audit-log.md: 961
-  operate/find-the-load.md: 1229
+  operate/audit-log.md: 480
+  operate/find-the-load.md: 562
   operate/monitoring.md: 500
-  operate/sizing.md: 1641
+  operate/sizing.md: 971
   operate/tenant-limits.md: 700
   operate/tenants.md: 1000
   operate/upgrade.md: 3166
@@ -92,15 +90,15 @@ pages:
   reference/labels.md: 700
   reference/limits.md: 800
   reference/metrics.md: 130
-  reference/names.md: 648
+  reference/names.md: 391
   reference/permissions.md: 1000
   reference/reasons.md: 190
   reference/server.md: 825
   reference/storage.md: 500
-  start/backup-tutorial.md: 577
-  start/compatibility.md: 1530
-  start/guarantees.md: 1318
-  start/install.md: 1302
-  start/is-it-for-you.md: 362
-  start/on-kubernetes.md: 627
-  start/on-one-machine.md: 719
+  start/backup-tutorial.md: 557
+  start/compatibility.md: 795
+  start/guarantees.md: 843
+  start/install.md: 1058
+  start/is-it-for-you.md: 343
+  start/on-kubernetes.md: 557
+  start/on-one-machine.md: 382
