@@ -2,7 +2,7 @@
 # Words are counted as by `wc -w`. Generated pages and blocks, develop/ and decisions/ do not count.
 
 # The sum of `pages`. Lower it with each budget that you lower, and never raise it.
-total: 66518
+total: 60892
 
 # The features of 0.8 may add pages or raise budgets by this many words in all.
 allowance: 4700
@@ -10,20 +10,17 @@ allowance: 4700
 # The words that those features have taken, such as `backups/restore.md: 150`. They add to the page's entry in `pages`,
 # if it has one.
 features:
-  SUMMARY.md: 14
   backups/back-up.md: 28
   clients/gateway.md: 64
   fix/quorum-on-kubernetes.md: 10
   kubernetes/without-volumes.md: 552
-  move/convert.md: 15
   operate/tracing.md: 200
-  operate/upgrade.md: 36
   reference/permissions.md: 31
 
 # If you rewrite a page, lower its budget. If you move text to another page, move its words too.
 pages:
   README.md: 181
-  SUMMARY.md: 411
+  SUMMARY.md: 434
   backups/archive.md: 800
   backups/back-up.md: 1200
   backups/drills.md: 450
@@ -50,7 +47,7 @@ pages:
   fix/quorum-on-kubernetes.md: 1300
   fix/restore.md: 350
   fix/slow.md: 550
-  fix/switch.md: 711
+  fix/switch.md: 627
   hosts/discovery.md: 600
   hosts/install.md: 1050
   hosts/members.md: 1150
@@ -67,19 +64,20 @@ pages:
   kubernetes/tls.md: 1400
   kubernetes/users.md: 1200
   kubernetes/volumes.md: 650
-  move/README.md: 399
-  move/bitnami.md: 2157
-  move/convert.md: 1805
-  move/migrate.md: 2361
-  move/standby.md: 962
-  move/switch.md: 3578
+  move/README.md: 392
+  move/bitnami.md: 1281
+  move/convert.md: 987
+  move/migrate.md: 1196
+  move/standby.md: 755
+  move/switch.md: 2136
   operate/audit-log.md: 480
   operate/find-the-load.md: 562
   operate/monitoring.md: 500
+  operate/old-releases.md: 1292
   operate/sizing.md: 971
   operate/tenant-limits.md: 700
   operate/tenants.md: 1000
-  operate/upgrade.md: 3166
+  operate/upgrade.md: 824
   reference/benchmarks.md: 900
   reference/certificates.md: 800
   reference/chart-values.md: 180
