@@ -8,6 +8,7 @@ mod gitops;
 mod imports;
 mod long_tests;
 mod machine_check;
+mod old_releases;
 mod page_budgets;
 mod pages;
 mod rust_api;

@@ -71,23 +71,24 @@ impl Budgets {
     }
 }
 
-/// Counts as `wc -w` does, without the generated blocks and their markers.
-fn count_words(text: &str) -> Result<usize, String> {
-    let mut words = 0;
+/// Returns a page without its generated blocks and their markers.
+fn hand_written(text: &str) -> Result<String, String> {
+    let mut kept = Vec::new();
     let mut lines = text.lines();
     while let Some(line) = lines.next() {
         if let Some(name) = line.strip_prefix("<!-- generated: ") {
             let end = format!("<!-- end of generated: {name}");
             lines.find(|line| *line == end).ok_or(format!("add the line {end}"))?;
         } else {
-            words += line.split_whitespace().count();
+            kept.push(line);
         }
     }
-    Ok(words)
+    Ok(kept.join("\n"))
 }
 
-fn measure(docs: &Path) -> Words {
-    let mut pages = Words::new();
+/// Returns the hand-written text of each page for users, by its path below `docs`.
+pub(crate) fn user_pages(docs: &Path) -> BTreeMap<String, String> {
+    let mut pages = BTreeMap::new();
     let mut pending = vec![docs.to_owned()];
     while let Some(path) = pending.pop() {
         let name = path.strip_prefix(docs).expect("it is below docs").to_string_lossy().into_owned();
@@ -97,12 +98,17 @@ fn measure(docs: &Path) -> Words {
         } else if name.ends_with(".md") {
             let text = fs::read_to_string(&path).expect("the page is readable");
             if !text.contains("\n<!-- Generated from the CRD ") {
-                let words = count_words(&text).unwrap_or_else(|error| panic!("docs/{name}: {error}"));
-                pages.insert(name, words);
+                let text = hand_written(&text).unwrap_or_else(|error| panic!("docs/{name}: {error}"));
+                pages.insert(name, text);
             }
         }
     }
     pages
+}
+
+/// Counts as `wc -w` does.
+fn measure(docs: &Path) -> Words {
+    user_pages(docs).into_iter().map(|(name, text)| (name, text.split_whitespace().count())).collect()
 }
 
 #[test]
@@ -154,6 +160,6 @@ fn only_words_that_are_written_for_users_count() {
         fs::write(path, text).expect("the page is written");
     }
     assert_eq!(measure(docs.path()), Words::from([("a.md".to_owned(), 4), ("new/deep/b.md".to_owned(), 1)]));
-    let unclosed = count_words("<!-- generated: x -->\nhidden\n<!-- end of generated: y -->\n");
+    let unclosed = hand_written("<!-- generated: x -->\nhidden\n<!-- end of generated: y -->\n");
     assert_eq!(unclosed, Err("add the line <!-- end of generated: x -->".to_owned()));
 }
