@@ -6,6 +6,7 @@
 use std::io;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -80,6 +81,8 @@ pub(crate) struct SnapshotReceiver {
     pub transfers: Arc<Transfers>,
     pub wall_clock: WallClock,
     pub host: Host,
+    /// The last snapshot did not fit on the volume. The leader's retries are not reported as new failures.
+    pub was_disk_full: AtomicBool,
 }
 
 impl SnapshotReceiver {
@@ -152,12 +155,16 @@ impl SnapshotReceiver {
         let (last, last_membership) = codec::get_checkpoint_meta(meta.clone())?;
         tracing::info!(index = last.index + 1, "receiving snapshot");
         let stored = store.await;
-        if let Err(error) = &stored {
+        let is_full = stored.as_ref().is_err_and(is_disk_full);
+        let was_full = self.was_disk_full.swap(is_full, Ordering::Relaxed);
+        if let Err(error) = &stored
+            && !(is_full && was_full)
+        {
             tracing::warn!(%error, "cannot store the snapshot");
-            if is_disk_full(error) {
-                // The leader starts over as soon as this connection closes.
-                sleep(2 * self.timing.election).await;
-            }
+        }
+        if is_full {
+            // The leader starts over as soon as this connection closes.
+            sleep(2 * self.timing.election).await;
         }
         let received = stored?;
         if received.meta != meta {

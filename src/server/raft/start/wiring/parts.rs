@@ -330,6 +330,7 @@ impl Builder {
                 engine: self.engine.clone(),
                 wall_clock: self.wall_clock.clone(),
                 host: self.tasks.host.clone(),
+                was_disk_full: false.into(),
             },
             moves: Arc::new(Moves {
                 dialer: self.dialer.clone(),
