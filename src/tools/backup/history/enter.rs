@@ -19,7 +19,7 @@ use crate::legacy::audit;
 use crate::store::Store;
 use crate::succession::{Claim, Writer};
 
-/// Limits the entries and the revisions of other histories in one manifest.
+/// Limits the earlier entries and the revisions of other histories in one manifest.
 const REPEATED_MAX: usize = 512;
 
 /// Completes a new manifest with its history's entries. The cluster must have been read after the catalog.
@@ -55,10 +55,15 @@ pub(crate) fn enter_backup(
     if is_first && manifest.role != Some(Role::Copy) {
         tell_earlier_releases(manifest, &histories, history, &taken_over);
     }
-    own.extend(added);
-    // The first entry marks the history as recorded.
+    manifest.succession = choose_repeated(own, added).iter().map(Entry::to_string).collect();
+}
+
+/// Keeps the first entry, which marks the history as recorded, and the newest ones. It keeps all that are `added`, because
+/// the store gets them from the manifest.
+fn choose_repeated(mut own: Vec<Entry>, added: Vec<Entry>) -> Vec<Entry> {
     own.drain(1..own.len().saturating_sub(REPEATED_MAX).max(1));
-    manifest.succession = own.iter().map(Entry::to_string).collect();
+    own.extend(added);
+    own
 }
 
 fn describe_writer(histories: &Histories<'_>, history: &History<'_>, source: &Source<'_>) -> Writer {
@@ -225,5 +230,19 @@ impl Claim {
             Role::Replacement => Self::AssumedReplacement,
             Role::Copy => Self::Copy,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_manifest_drops_only_entries_that_an_earlier_one_has() {
+        let entries = |numbers: std::ops::Range<u64>| {
+            Vec::from_iter(numbers.map(|number| Entry::new(number, "a", Verb::Acknowledges)))
+        };
+        let expected = [entries(0..1), entries(600 - REPEATED_MAX as u64..2000)].concat();
+        assert_eq!(choose_repeated(entries(0..600), entries(600..2000)), expected);
     }
 }
