@@ -308,10 +308,8 @@ fn a_delete_streams_its_previous_values_across_a_compaction() {
     kvorum_test(LIMIT, async |ctx| {
         let (member, mut kv) = start_filled(ctx, 128 << 20).await;
         let before = kv.range(prefix_request("k")).await.unwrap().into_inner();
-        let mut request = json_prefix("k");
-        request["prev_kv"] = true.into();
         let gateway = Gateway::new(&member.client_url);
-        let stalled = gateway.send(Method::POST, "/v3/kv/deleterange", request).await.into_body();
+        let stalled = gateway.send(Method::POST, "/v3/kv/deleterange", json_prefix("k")).await.into_body();
 
         let header = kv.range(prefix_request("k")).await.unwrap().into_inner().header;
         let revision = header.unwrap().revision;
@@ -320,6 +318,33 @@ fn a_delete_streams_its_previous_values_across_a_compaction() {
 
         let expected = pb::DeleteRangeResponse { header, deleted: KEYS as i64, prev_kvs: before.kvs };
         assert!(stalled.collect().await.unwrap().to_bytes() == to_json("DeleteRangeResponse", &expected));
+    });
+}
+
+#[test]
+fn a_stalled_delete_keeps_its_response_while_others_wait_for_memory() {
+    kvorum_test(LIMIT, async |ctx| {
+        let (member, kv) = start_filled(ctx, 128 << 20).await;
+        // Their plan is too large to go uncounted.
+        for batch in 0..50 {
+            let put = |index| {
+                let key = format!("m{batch}/{index}").into();
+                Request::RequestPut(pb::PutRequest { key, value: vec![7; 2000].into(), ..Default::default() })
+            };
+            kv.clone().txn(txn((0..100).map(put))).await.unwrap();
+        }
+        let gateway = Gateway::new(&member.client_url);
+        let stalled = gateway.send(Method::POST, "/v3/kv/deleterange", json_prefix("m")).await.into_body();
+
+        // The second read waits until the first is evicted. The delete has stalled for longer.
+        let read = json!({"success": [{"request_range": {"key": base64("k0"), "range_end": base64("k2")}}]});
+        let evicted = gateway.send(Method::POST, "/v3/kv/txn", &read).await.into_body();
+        assert_eq!(gateway.send(Method::POST, "/v3/kv/txn", &read).await.status(), 200);
+        assert!(evicted.collect().await.is_err());
+
+        let response: serde_json::Value =
+            serde_json::from_slice(&stalled.collect().await.unwrap().to_bytes()).unwrap();
+        assert_eq!(response["prev_kvs"].as_array().unwrap().len(), 5000);
     });
 }
 

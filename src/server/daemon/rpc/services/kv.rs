@@ -162,7 +162,7 @@ impl Kv {
             LazyMessage::delete(header, planned)
         };
         let message = reads.load(verify).await?;
-        Ok(reads.send_when_free(message).await)
+        Ok(reads.send_only_once(message).await)
     }
 
     pub(super) async fn txn(

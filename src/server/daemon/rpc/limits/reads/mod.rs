@@ -69,7 +69,7 @@ pub(in crate::rpc) struct Reads {
     responses: ResponseBudget,
     /// For small responses until they are built. One batch of applied entries builds many at once.
     small_responses: ResponseBudget,
-    /// For pieces that HTTP/2 holds. Nothing waits for this budget.
+    /// For pieces that HTTP/2 holds, and the plans of deletes. Nothing waits for this budget.
     large_frames: ResponseBudget,
     /// For the other large values that transfers are sending.
     pieces: ResponseBudget,
@@ -131,7 +131,10 @@ impl Reads {
                         .await?
                 }
             };
-        self.responses.check(bytes, "use a smaller key range or a plain Range request")?;
+        self.responses.check(
+            bytes,
+            "use a smaller key range or a Range or DeleteRange request outside a transaction",
+        )?;
         Ok(self.reserve(line, bytes).await)
     }
 
@@ -173,9 +176,17 @@ impl Reads {
         transfer::send_lazy(Arc::clone(self), messages, Reservation::default())
     }
 
-    /// Sends a plan that cannot be made again. It exists while it waits for its memory.
-    pub(in crate::rpc) async fn send_when_free(self: Arc<Self>, message: LazyMessage) -> Frames {
-        let reservation = self.responses.reserve_for(self.line, message.memory_bytes()).await;
+    /// Sends a plan that cannot be made again. It prefers the budget that never evicts. Otherwise the plan exists while it
+    /// waits for its memory.
+    pub(in crate::rpc) async fn send_only_once(self: Arc<Self>, message: LazyMessage) -> Frames {
+        let bytes = message.memory_bytes();
+        let reservation = match self.large_frames.try_reserve(bytes) {
+            Some(reservation) if reservation.covers(bytes) => reservation,
+            partial => {
+                drop(partial);
+                self.responses.reserve_for(self.line, bytes).await
+            }
+        };
         transfer::send_lazy(self, vec![message], reservation)
     }
 

@@ -424,7 +424,9 @@ impl Outcome {
 
     /// Keeps only the server's own texts, because a parser's error may quote the request.
     pub(super) fn of_error(message: &str) -> Outcome {
-        let error = message.starts_with("etcdserver: ").then(|| printable(message));
+        let is_own =
+            ["etcdserver: ", "kvorum: the write was applied"].iter().any(|start| message.starts_with(start));
+        let error = is_own.then(|| printable(message));
         Outcome { error, ..Outcome::default() }
     }
 }
