@@ -38,7 +38,7 @@ docs: ## build the manual as a searchable site in target/docs, and check its lin
 
 help: ## list the targets
 	@sed -nE 's/^##@ (.*)/\n\1/p; s/^([a-z-]+):.*## (.*)/  make \1\t\2/p' $(MAKEFILE_LIST) | expand -t 27
-	@printf '\nPROFILE=dev, release or lto overrides the Cargo profile of a target.\n'
+	@printf '\nPROFILE=dev, release or lto overrides the Cargo profile of a target. lto also trains the server.\n'
 	@echo 'Parts of test-long: $(strip $(PARTS))' | fold -s -w 110
 	@echo 'Names for several parts: $(strip $(SPLIT))' | fold -s -w 110
 
