@@ -336,9 +336,10 @@ fn a_stalled_delete_keeps_its_response_while_others_wait_for_memory() {
         let gateway = Gateway::new(&member.client_url);
         let stalled = gateway.send(Method::POST, "/v3/kv/deleterange", json_prefix("m")).await.into_body();
 
-        // The second read waits until the first is evicted. The delete has stalled for longer.
+        // Two reads fit the budget, and the third waits until the first is evicted. The delete has stalled for longer.
         let read = json!({"success": [{"request_range": {"key": base64("k0"), "range_end": base64("k2")}}]});
         let evicted = gateway.send(Method::POST, "/v3/kv/txn", &read).await.into_body();
+        let _second = gateway.send(Method::POST, "/v3/kv/txn", &read).await;
         assert_eq!(gateway.send(Method::POST, "/v3/kv/txn", &read).await.status(), 200);
         assert!(evicted.collect().await.is_err());
 
