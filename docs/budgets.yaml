@@ -14,8 +14,11 @@ features:
   clients/gateway.md: 64
   fix/quorum-on-kubernetes.md: 10
   kubernetes/without-volumes.md: 552
+  operate/audit-log.md: 5
+  operate/sizing.md: 8
   operate/tracing.md: 200
   reference/permissions.md: 31
+  start/install.md: 11
 
 # If you rewrite a page, lower its budget. If you move text to another page, move its words too.
 pages:
