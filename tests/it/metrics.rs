@@ -26,7 +26,6 @@ const GROW_WITH_WRITES: &[&str] = &[
     "grpc_server_handled_total unary Put OK",
     "grpc_server_handling_seconds_sum unary Put",
     "grpc_server_started_total unary Put",
-    "process_resident_memory_bytes",
 ];
 
 /// Sums the series that match a pattern: a metric name, followed by words that the labels must contain.
@@ -75,6 +74,8 @@ fn standard_metrics_follow_writes_streams_elections_and_quorum_loss() {
             })
             .await;
         }
+        // It need not grow, because a quiet member returns freed memory.
+        assert!(sum(client, "process_resident_memory_bytes").await > 1e6);
         check_streams(client).await;
 
         cluster.move_leader_to(1).await;
